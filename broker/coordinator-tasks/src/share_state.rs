@@ -23,12 +23,12 @@ impl ShareCoordinators {
         response.await.unwrap_or(Err(StateError::Unavailable))
     }
 
-    /// All share partitions that have state. Locks one coordinator at a time.
-    pub fn share_partitions(&self) -> Vec<ShareKey> {
+    /// All share partitions that have state, with their accounts. Locks one coordinator at a time.
+    pub fn share_partitions(&self) -> Vec<(ShareKey, Account)> {
         let mut keys = Vec::new();
         for hosted in self.all() {
             let state = hosted.lock();
-            keys.extend(state.coordinator.machine().keys().cloned());
+            keys.extend(state.coordinator.machine().keys().map(|(key, account)| (key.clone(), account.clone())));
         }
         keys
     }

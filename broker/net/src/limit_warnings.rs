@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 //! Limits the warnings about clients that exceed a limit to one a minute for each client and limit.
 use std::collections::HashMap;
+use std::hash::Hash;
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
@@ -11,13 +12,19 @@ const INTERVAL: Duration = Duration::from_mins(1);
 /// Maximum warnings in an interval, so that clients with many addresses cannot fill a disk.
 const MAX_WARNINGS: usize = 1000;
 
-/// When each warning was logged.
-#[derive(Debug, Default)]
-pub struct LimitWarnings(Mutex<HashMap<(CloseReason, Flow), Instant>>);
+/// When each warning was logged. `R` distinguishes the warnings about one client.
+#[derive(Debug)]
+pub struct LimitWarnings<R = CloseReason>(Mutex<HashMap<(R, Flow), Instant>>);
 
-impl LimitWarnings {
+impl<R> Default for LimitWarnings<R> {
+    fn default() -> Self {
+        Self(Mutex::default())
+    }
+}
+
+impl<R: Eq + Hash> LimitWarnings<R> {
     /// Whether a warning may be logged.
-    pub fn admit(&self, reason: CloseReason, flow: &Flow) -> bool {
+    pub fn admit(&self, reason: R, flow: &Flow) -> bool {
         let now = Instant::now();
         let mut logged = self.0.lock();
         let key = (reason, flow.clone());

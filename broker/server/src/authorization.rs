@@ -100,7 +100,9 @@ impl Access {
     fn log_denial(&self, operation: Operation, resource: ResourceType, name: &str) {
         let Some(client) = &self.0 else { return };
         client.broker.metrics.authorization_failures.inc();
-        if let Some(suppressed) = client.broker.clients.denials.admit() {
+        let (clients, connection) = (&client.broker.clients, &client.connection);
+        let is_first = !connection.account().is_common() && clients.denied_accounts.admit((), &connection.flow());
+        if let Some(suppressed) = clients.denials.admit().or(is_first.then_some(0)) {
             tracing::info!(
                 principal = %client.connection.principal(), host = %client.connection.address.ip(),
                 ?operation, ?resource, name, suppressed,

@@ -19,6 +19,7 @@ use std::sync::Arc;
 use odradek_client_metrics::RateLimit;
 use odradek_metadata::{BrokerSettings, Image};
 use odradek_model::{BrokerId, ClusterId};
+use odradek_net::limit_warnings::LimitWarnings;
 use odradek_net::log_rate_limiter::LogRateLimiter;
 use odradek_platform::clock::Clock;
 use parking_lot::Mutex;
@@ -36,6 +37,8 @@ pub struct Clients {
     pub(crate) connections: Connections,
     /// Limits the log lines about requests that ACLs deny.
     pub(crate) denials: LogRateLimiter,
+    /// Lets one denial of each account through every minute, even if another account uses up `denials`.
+    pub(crate) denied_accounts: LimitWarnings<()>,
     configuration: Mutex<Arc<Configuration>>,
     rate: Mutex<RateLimit>,
     cluster_id: ClusterId,
@@ -55,6 +58,7 @@ impl Clients {
             exporter: Arc::new(Exporter::new(Arc::clone(clock), Arc::clone(metrics))),
             connections: Connections::default(),
             denials: LogRateLimiter::default(),
+            denied_accounts: LimitWarnings::default(),
             configuration: Mutex::default(),
             rate: Mutex::default(),
             cluster_id: cluster_id.clone(),

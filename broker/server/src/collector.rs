@@ -24,9 +24,11 @@ mod text;
 mod tiered_series;
 mod topic_series;
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use odradek_metadata::BrokerSettings;
+use odradek_model::Account;
 use odradek_net::budget::Budget;
 use odradek_peers::controller::ControllerHandle;
 use odradek_platform::clock::Random;
@@ -46,6 +48,7 @@ use crate::consumer_lag::ConsumerLag;
 use crate::fetch_sessions::FetchSessions;
 use crate::metrics::Metrics;
 use crate::queues::Queues;
+use crate::report_limits::accounts_beyond;
 use crate::transactions::Transactions;
 
 /// What a [`Collector`] needs from the rest of the broker.
@@ -83,7 +86,8 @@ pub struct Collector {
 #[derive(Debug)]
 struct History {
     requests: RecentRequests,
-    is_by_partition: bool,
+    /// The accounts whose series lack the label `partition`.
+    summed: BTreeSet<Account>,
 }
 
 impl Collector {
@@ -91,7 +95,7 @@ impl Collector {
     /// program. Lag and volume are missing without [`Self::measure_lag`] and [`Self::measure_storage`].
     pub fn new(sources: MetricSources, requests: Arc<Budget>, clients: &Handle, version: &'static str) -> Self {
         let history =
-            History { requests: RecentRequests::new(&sources.metrics, clients.metrics()), is_by_partition: true };
+            History { requests: RecentRequests::new(&sources.metrics, clients.metrics()), summed: BTreeSet::new() };
         Self { sources, requests, version, measurements: Mutex::default(), history: Mutex::new(history) }
     }
 
@@ -109,18 +113,16 @@ impl Collector {
         tiered_series::write(&mut text, sources);
         let snapshot = Snapshot::of(sources, controller.is_controller, measurements.lag);
         let series_max = sources.settings.number("metrics.partition.series.max") as usize;
-        write_snapshot(&mut text, &snapshot, series_max, &mut history.is_by_partition);
+        write_snapshot(&mut text, &snapshot, series_max, &mut history.summed);
         text.finish()
     }
 }
 
-/// Writes the series of topics, partitions and groups. `is_by_partition` is the decision of the previous scrape.
-fn write_snapshot(text: &mut Exposition, snapshot: &Snapshot, series_max: usize, is_by_partition: &mut bool) {
-    // The label returns only at half of the limit, so that the series do not come and go with each moved leader.
-    let limit = if *is_by_partition { series_max } else { series_max / 2 };
-    *is_by_partition = snapshot.partition_series() <= limit;
+/// Writes the series of topics, partitions and groups. `summed` is the decision of the previous scrape.
+fn write_snapshot(text: &mut Exposition, snapshot: &Snapshot, series_max: usize, summed: &mut BTreeSet<Account>) {
+    *summed = accounts_beyond(snapshot.partition_series(), series_max, summed);
     let help = "1 while sizes, offsets and lag are reported for each partition";
-    text.gauge("odradek_metrics_by_partition", help).value(u8::from(*is_by_partition));
-    topic_series::write(text, snapshot, *is_by_partition);
-    group_series::write(text, snapshot, *is_by_partition);
+    text.gauge("odradek_metrics_by_partition", help).value(u8::from(summed.is_empty()));
+    topic_series::write(text, snapshot, summed);
+    group_series::write(text, snapshot, summed);
 }

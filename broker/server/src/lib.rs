@@ -76,6 +76,7 @@ pub mod planted;
 mod producer_limit;
 pub mod queues;
 mod refused_batches;
+mod report_limits;
 pub mod request;
 pub mod request_limits;
 mod request_memory;

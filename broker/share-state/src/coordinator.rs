@@ -240,9 +240,9 @@ impl ShareCoordinator {
         self.entries.iter().filter_map(|(key, entry)| Some((key, entry.state.as_ref()?.unpack())))
     }
 
-    /// The keys of [`Self::states`], without the cost of unpacking the states.
-    pub fn keys(&self) -> impl Iterator<Item = &ShareKey> {
-        self.entries.iter().filter(|(_, entry)| entry.state.is_some()).map(|(key, _)| key)
+    /// The keys of [`Self::states`] with their accounts, without the cost of unpacking the states.
+    pub fn keys(&self) -> impl Iterator<Item = (&ShareKey, &Account)> {
+        self.entries.iter().filter(|(_, entry)| entry.state.is_some()).map(|(key, entry)| (key, &entry.account))
     }
 
     fn execute(

@@ -4,6 +4,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use odradek_model::Account;
 
 use super::{GroupCoordinator, Phase};
 use crate::classic::Member;
@@ -19,6 +20,8 @@ use crate::streams::StreamsGroupDescription;
 pub struct GroupSummary {
     /// The group's id.
     pub group_id: Arc<str>,
+    /// The account that the group is charged to.
+    pub account: Account,
     pub state: GroupState,
     /// Empty for a group that only has offsets.
     pub protocol_type: Arc<str>,
@@ -81,6 +84,7 @@ impl GroupCoordinator {
             });
             GroupSummary {
                 group_id: Arc::clone(id),
+account: self.accounts.of_group(id).clone(),
                 state: group.state(),
                 protocol_type: group.protocol_type(),
                 generation,

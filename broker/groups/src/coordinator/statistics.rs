@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::ops::Bound;
 use std::sync::Arc;
 
-use odradek_model::Offset;
+use odradek_model::{Account, Offset};
 
 use super::GroupCoordinator;
 use crate::status::GroupState;
@@ -16,6 +16,8 @@ use crate::status::GroupState;
 pub struct GroupSize {
     /// The group's id.
     pub group_id: Arc<str>,
+    /// The account that the group is charged to.
+    pub account: Account,
     pub state: GroupState,
     /// Number of its members.
     pub members: usize,
@@ -46,6 +48,7 @@ impl GroupCoordinator {
             let topics = || self.offsets.get(id).into_iter().flat_map(|topics| topics.values());
             GroupSize {
                 group_id: Arc::clone(id),
+                account: self.accounts.of_group(id).clone(),
                 state: group.state(),
                 members: group.size(),
                 topics: topics().count(),

@@ -11,6 +11,7 @@ use odradek_wire::messages::{ListGroupsRequest, ListGroupsResponse, ListedGroup}
 use crate::authorization::{Access, Authorization, Authorize, RefusedItems};
 use crate::broker::Broker;
 use crate::error_table::group_code;
+use crate::report_limits::in_turns;
 use crate::request::{HandlerOutcome, RequestContext};
 
 impl Authorize for ListGroupsRequest {
@@ -44,7 +45,9 @@ pub(crate) fn handle(
     };
     let is_requested =
         |group: &GroupSummary| matches(&states, group.state.name()) && matches(&types, group.state.group_type().name());
-    let listed = groups.iter().filter(|group| is_requested(group)).map(|group| ListedGroup {
+    // A client that describes only the first groups then gets some of each account.
+    let groups = in_turns(groups.into_iter().filter(is_requested), |group| (group.account.clone(), 1));
+    let listed = groups.iter().map(|group| ListedGroup {
         group_id: (&*group.group_id).into(),
         protocol_type: (&*group.protocol_type).into(),
         group_state: group.state.name().into(),

@@ -10,6 +10,7 @@ use odradek_wire::{ErrorCode, Text};
 use crate::authorization::{Access, Authorization, Authorize, RefusedItems};
 use crate::broker::Broker;
 use crate::error_table::transaction_code;
+use crate::report_limits::in_turns;
 use crate::request::{HandlerOutcome, RequestContext};
 
 /// States that Kafka's transactional ids have for a moment. They are known, but no id is in one of them.
@@ -53,6 +54,8 @@ pub(crate) fn handle(
             Err(_) => return failed(ErrorCode::InvalidRegularExpression),
         };
     }
+    // A client that describes only the first transactions then gets some of each account.
+    let transactions = in_turns(transactions, |transaction| (transaction.account.clone(), 1));
     let listed = transactions.iter().map(|transaction| ListedTransaction {
         transactional_id: (&*transaction.transactional_id).into(),
         producer_id: transaction.producer_id,

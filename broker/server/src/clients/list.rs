@@ -9,6 +9,7 @@ use odradek_wire::messages::{BrokerClient, BrokerClients};
 
 use super::Clients;
 use super::connections::Connection;
+use crate::report_limits::in_turns;
 
 /// With four names of maximum length each, a response has about 6 MB. With usual names it has less than 1 MB.
 const MAX_LISTED: usize = 5_000;
@@ -67,16 +68,11 @@ impl Clients {
             clients.entry(identity(&connection.context)).or_default().push(connection);
         }
         // Each account gets its first place before any gets its second, so thousands of client ids hide no other account.
-        let (mut ranked, mut counts) = (Vec::new(), BTreeMap::<&str, usize>::new());
-        for (identity, connections) in clients.iter().filter(|(identity, _)| query.finds(identity)) {
-            let count = counts.entry(identity[0].as_str()).or_default();
-            *count += 1;
-            ranked.push((*count, identity, connections));
-        }
-        ranked.sort_by_key(|(rank, ..)| *rank);
+        let found = clients.iter().filter(|(identity, _)| query.finds(identity));
+        let ranked = in_turns(found, |&(identity, _)| (&identity[0], 1));
         let (omitted, now) = (ranked.len().saturating_sub(query.limit), self.clock.monotonic());
         let listed =
-            ranked.into_iter().take(query.limit).map(|(_, identity, connections)| describe(identity, connections, now));
+            ranked.into_iter().take(query.limit).map(|(identity, connections)| describe(identity, connections, now));
         BrokerClients {
             is_supported: true,
             is_restricted: query.only.is_some(),

@@ -1,12 +1,15 @@
 // SPDX-License-Identifier: Apache-2.0
 //! The series of consumer groups, from the last measurement of their lag.
+use std::collections::BTreeSet;
+
 use odradek_groups::GroupState;
+use odradek_model::Account;
 
 use super::snapshot::Snapshot;
 use super::text::{Exposition, Family};
 use crate::consumer_lag::{GroupLag, PartitionLag, TopicLag};
 
-pub(super) fn write(text: &mut Exposition, snapshot: &Snapshot, is_by_partition: bool) {
+pub(super) fn write(text: &mut Exposition, snapshot: &Snapshot, summed: &BTreeSet<Account>) {
     write_counts(text, snapshot);
     let groups: Vec<&GroupLag> = snapshot.groups().collect();
     let mut members = text.gauge("kafka_consumergroup_members", "Members of a group");
@@ -19,14 +22,13 @@ pub(super) fn write(text: &mut Exposition, snapshot: &Snapshot, is_by_partition:
             age.series(&[("consumergroup", &group.id)], snapshot.now.millis_since(oldest) as f64 / 1e3);
         }
     }
-    let lag = text.gauge("kafka_consumergroup_lag", "Records that a group has not read");
-    if is_by_partition {
-        for_partitions(lag, &groups, |partition| partition.records);
-        let offsets = text.gauge("kafka_consumergroup_current_offset", "Committed offset of a group");
-        for_partitions(offsets, &groups, |partition| Some(partition.committed));
-    } else {
-        for_topics(lag, &groups, lag_sum);
-    }
+    let (by_topic, by_partition): (Vec<&GroupLag>, Vec<_>) =
+        groups.iter().partition(|group| summed.contains(&group.account));
+    let mut lag = text.gauge("kafka_consumergroup_lag", "Records that a group has not read");
+    for_partitions(&mut lag, &by_partition, |partition| partition.records);
+    for_topics(lag, &by_topic, lag_sum);
+    let mut offsets = text.gauge("kafka_consumergroup_current_offset", "Committed offset of a group");
+    for_partitions(&mut offsets, &by_partition, |partition| Some(partition.committed));
     for_topics(
         text.gauge("kafka_consumergroup_lag_sum", "Records of a topic that a group has not read"),
         &groups,
@@ -73,7 +75,7 @@ fn for_topics(mut family: Family<'_>, groups: &[&GroupLag], value: fn(&TopicLag)
     }
 }
 
-fn for_partitions(mut family: Family<'_>, groups: &[&GroupLag], value: fn(&PartitionLag) -> Option<i64>) {
+fn for_partitions(family: &mut Family<'_>, groups: &[&GroupLag], value: fn(&PartitionLag) -> Option<i64>) {
     for (group, topic) in groups.iter().flat_map(|group| group.topics.iter().map(move |topic| (group, topic))) {
         for (index, value) in topic.partitions.iter().filter_map(|partition| Some((partition.index, value(partition)?)))
         {

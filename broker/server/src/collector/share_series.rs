@@ -16,6 +16,7 @@ use super::MetricSources;
 use super::text::Exposition;
 use crate::consumer_lag::{MAX_GROUP_ID_BYTES, MAX_GROUP_TOPICS};
 use crate::queues::client::{self, TIMEOUT};
+use crate::report_limits::take_evenly;
 
 /// A question of an administrator waits behind at most this many.
 const MAX_CALLS: usize = 256;
@@ -38,10 +39,11 @@ pub(super) async fn measure(sources: &MetricSources, previous: &QueueMeasurement
     let coordinators = Arc::clone(&sources.queues.coordinators);
     let mut keys = on_blocking_thread(move || coordinators.share_partitions()).await;
     let (all, measured_ms) = (keys.len(), sources.replicas.clock.now_ms());
-    keys.retain(|key| key.group.len() <= MAX_GROUP_ID_BYTES);
-    // New groups cannot displace those that have series.
-    keys.sort_by_cached_key(|key| !previous.partitions.contains_key(key));
-    keys.truncate(MAX_GROUP_TOPICS);
+    keys.retain(|(key, _)| key.group.len() <= MAX_GROUP_ID_BYTES);
+    // New groups cannot displace groups of the same account that have series.
+    keys.sort_by_cached_key(|(key, _)| !previous.partitions.contains_key(key));
+    let selected = take_evenly(keys, MAX_GROUP_TOPICS, |(_, account)| account.clone());
+    let mut keys: Vec<_> = selected.into_iter().map(|(key, _)| key).collect();
     let known = keys.iter().filter_map(|key| Some((key.clone(), previous.partitions.get(key)?.clone())));
     let mut partitions: BTreeMap<_, _> = known.collect();
     // If the time is too short for all, others are left out next time.

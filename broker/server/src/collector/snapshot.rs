@@ -1,18 +1,20 @@
 // SPDX-License-Identifier: Apache-2.0
 //! Copies the state of the topics, partitions and groups that this broker owns. Each series has one owner in the cluster:
 //! a partition's leader, a group's coordinator, or the active controller.
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use odradek_metadata::{BrokerImage, Image, PartitionImage, TopicImage};
-use odradek_model::{BrokerId, MonotonicTime, OFFSETS_TOPIC, Offset, TopicName};
+use odradek_model::{Account, BrokerId, MonotonicTime, OFFSETS_TOPIC, Offset, TopicName};
 use odradek_peers::PRIVATE_LISTENER;
 use odradek_replication_tasks::ReplicaStatus;
 use odradek_replication_tasks::metrics::TopicTraffic;
 
 use super::MetricSources;
 use crate::consumer_lag::{GroupLag, LagReport};
+use crate::report_limits::accounts_beyond;
 
-/// With more topics, the replicas of each are not counted. Their four series are 20,000 at this number.
+/// The topics whose replicas are counted. Their four series are 20,000 at this number.
 pub(super) const MAX_DESCRIBED_TOPICS: usize = 5_000;
 
 #[derive(Debug)]
@@ -34,6 +36,7 @@ pub(super) struct Snapshot {
 #[derive(Debug)]
 pub(super) struct LocalTopic {
     pub(super) name: TopicName,
+    pub(super) account: Account,
     /// Ordered by index.
     pub(super) replicas: Vec<LocalReplica>,
 }
@@ -115,19 +118,20 @@ impl Snapshot {
             }
             snapshot.offline_replicas += topic.offline.len();
             if !replicas.is_empty() {
-                snapshot.topics.push(LocalTopic { name: topic.name.clone(), replicas });
+                let account = image.topic_by_id(topic.id).map(|topic| topic.account.clone()).unwrap_or_default();
+                snapshot.topics.push(LocalTopic { name: topic.name.clone(), account, replicas });
             }
         }
         snapshot
     }
 
     /// The replicas of this broker.
-    pub(super) fn replicas(&self) -> impl Iterator<Item = (&TopicName, &LocalReplica)> {
-        self.topics.iter().flat_map(|topic| topic.replicas.iter().map(|replica| (&topic.name, replica)))
+    pub(super) fn replicas(&self) -> impl Iterator<Item = (&LocalTopic, &LocalReplica)> {
+        self.topics.iter().flat_map(|topic| topic.replicas.iter().map(move |replica| (topic, replica)))
     }
 
     /// The partitions that this broker leads, with their indexes.
-    pub(super) fn led(&self) -> impl Iterator<Item = (&TopicName, i32, &LedPartition)> {
+    pub(super) fn led(&self) -> impl Iterator<Item = (&LocalTopic, i32, &LedPartition)> {
         self.replicas().filter_map(|(topic, replica)| Some((topic, replica.index, replica.led.as_ref()?)))
     }
 
@@ -143,9 +147,12 @@ impl Snapshot {
         self.lag.groups.iter().filter(|group| self.leads_journal(group.journal))
     }
 
-    /// The number of series that sizes, offsets and lag need with the label `partition`.
-    pub(super) fn partition_series(&self) -> usize {
-        self.replicas().count() + 2 * self.led().count() + 2 * self.groups().map(GroupLag::offset_count).sum::<usize>()
+    /// The number of series that each topic and each group needs with the label `partition`.
+    pub(super) fn partition_series(&self) -> impl Iterator<Item = (&Account, usize)> {
+        let series = |replica: &LocalReplica| if replica.led.is_some() { 3 } else { 1 };
+        let topics =
+            self.topics.iter().map(move |topic| (&topic.account, topic.replicas.iter().map(series).sum::<usize>()));
+        topics.chain(self.groups().map(|group| (&group.account, 2 * group.offset_count())))
     }
 }
 
@@ -175,12 +182,13 @@ impl LedPartition {
 
 impl ClusterFacts {
     pub(super) fn of(image: &Image) -> Self {
-        let counts_replicas = image.topic_count() <= MAX_DESCRIBED_TOPICS;
+        let costs = image.topics().map(|topic| (&topic.account, 1));
+        let uncounted = accounts_beyond(costs, MAX_DESCRIBED_TOPICS, &BTreeSet::new());
         let topic_facts = |topic: &Arc<TopicImage>| {
             let add = |(all, in_sync), partition: &Arc<PartitionImage>| {
                 (all + partition.replicas.len(), in_sync + partition.isr.len())
             };
-            let replicas = counts_replicas.then(|| topic.partitions.iter().fold((0, 0), add));
+            let replicas = (!uncounted.contains(&topic.account)).then(|| topic.partitions.iter().fold((0, 0), add));
             TopicFacts { name: topic.name.clone(), partitions: topic.partitions.len(), replicas }
         };
         Self {

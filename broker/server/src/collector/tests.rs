@@ -47,14 +47,28 @@ fn group(number: usize, partitions: i32) -> GroupLag {
         uncommitted: 0,
         lacks_offset: false,
     };
-    GroupLag { id: format!("group-{number}").into(), journal: 0, members: 2, topics: vec![topic] }
+    GroupLag {
+        id: format!("group-{number}").into(),
+        account: Account::COMMON,
+        journal: 0,
+        members: 2,
+        topics: vec![topic],
+    }
 }
 
 /// The active controller of three brokers, which has a replica of each partition, and leads one of `__consumer_offsets`. A
 /// fifth of the topics is in use, and each of these has a group, all of which this broker coordinates.
 fn snapshot(topics: usize, partitions: i32) -> Snapshot {
-    let journal = LocalTopic { name: TopicName::new(OFFSETS_TOPIC).unwrap(), replicas: vec![replica(0)] };
-    let local = |number| LocalTopic { name: topic_name(number), replicas: (0..partitions).map(replica).collect() };
+    let journal = LocalTopic {
+        name: TopicName::new(OFFSETS_TOPIC).unwrap(),
+        account: Account::COMMON,
+        replicas: vec![replica(0)],
+    };
+    let local = |number| LocalTopic {
+        name: topic_name(number),
+        account: Account::COMMON,
+        replicas: (0..partitions).map(replica).collect(),
+    };
     let count = partitions as usize;
     let replicas = (topics <= MAX_DESCRIBED_TOPICS).then_some((3 * count, 3 * count));
     let facts = (0..topics).map(|number| TopicFacts { name: topic_name(number), partitions: count, replicas });
@@ -85,9 +99,9 @@ fn snapshot(topics: usize, partitions: i32) -> Snapshot {
     }
 }
 
-fn written(snapshot: &Snapshot, series_max: usize, is_by_partition: &mut bool) -> String {
+fn written(snapshot: &Snapshot, series_max: usize, summed: &mut BTreeSet<Account>) -> String {
     let mut text = Exposition::new(Format::OpenMetrics);
-    write_snapshot(&mut text, snapshot, series_max, is_by_partition);
+    write_snapshot(&mut text, snapshot, series_max, summed);
     text.finish()
 }
 
@@ -100,8 +114,8 @@ fn series(text: &str, name: &str) -> Vec<String> {
 #[test]
 fn beyond_the_limit_sizes_and_lag_are_sums_and_offsets_are_left_out() {
     // 3 sizes, the offsets of 2 leaders, and 2 committed offsets with their lag.
-    let (snapshot, mut is_by_partition) = (snapshot(1, 2), true);
-    let text = written(&snapshot, 11, &mut is_by_partition);
+    let (snapshot, mut summed) = (snapshot(1, 2), BTreeSet::new());
+    let text = written(&snapshot, 11, &mut summed);
     assert_eq!(series(&text, "odradek_metrics_by_partition"), ["1"]);
     assert_eq!(
         series(&text, "kafka_log_log_size")[1..],
@@ -110,7 +124,7 @@ fn beyond_the_limit_sizes_and_lag_are_sums_and_offsets_are_left_out() {
     assert_eq!(series(&text, "kafka_topic_partition_current_offset")[1..], ["{topic=0,partition=0} 123456789"]);
     assert_eq!(series(&text, "kafka_consumergroup_lag")[1..], ["{consumergroup=group-0,topic=0,partition=1} 10"]);
 
-    let text = written(&snapshot, 10, &mut is_by_partition);
+    let text = written(&snapshot, 10, &mut summed);
     assert_eq!(series(&text, "odradek_metrics_by_partition"), ["0"]);
     assert!(!text.contains("partition=\""), "{text}");
     assert_eq!(series(&text, "kafka_log_log_size")[1..], ["{topic=0} 2000000"]);
@@ -122,7 +136,7 @@ fn beyond_the_limit_sizes_and_lag_are_sums_and_offsets_are_left_out() {
 
     // The label returns at half of the limit.
     for (series_max, expected) in [(11, "0"), (21, "0"), (22, "1"), (11, "1")] {
-        let text = written(&snapshot, series_max, &mut is_by_partition);
+        let text = written(&snapshot, series_max, &mut summed);
         assert_eq!(series(&text, "odradek_metrics_by_partition"), [expected], "{series_max}");
     }
 }
@@ -130,7 +144,7 @@ fn beyond_the_limit_sizes_and_lag_are_sums_and_offsets_are_left_out() {
 #[test]
 fn states_are_reported_for_a_limited_number_of_exceptions() {
     let mut snapshot = snapshot(1, 3 * (MAX_EXCEPTIONS as i32 + 5));
-    let text = written(&snapshot, 0, &mut true);
+    let text = written(&snapshot, 0, &mut BTreeSet::new());
     assert_eq!(series(&text, "kafka_cluster_partition_atminisr"), ["0"]);
     assert_eq!(series(&text, "kafka_topic_partition_leader_is_preferred"), ["1"]);
 
@@ -140,7 +154,7 @@ fn states_are_reported_for_a_limited_number_of_exceptions() {
             (led.is_under_replicated, led.is_preferred) = (true, replica.index != 6);
         }
     }
-    let text = written(&snapshot, 0, &mut true);
+    let text = written(&snapshot, 0, &mut BTreeSet::new());
     assert_eq!(series(&text, "kafka_cluster_partition_underminisr"), ["0", "{topic=0,partition=3} 1"]);
     assert_eq!(series(&text, "kafka_topic_partition_leader_is_preferred"), ["1", "{topic=0,partition=6} 0"]);
     for name in ["kafka_cluster_partition_atminisr", "kafka_cluster_partition_underreplicated"] {
@@ -151,11 +165,27 @@ fn states_are_reported_for_a_limited_number_of_exceptions() {
 }
 
 #[test]
+fn the_partitions_of_one_account_do_not_hide_those_of_another() {
+    let mut snapshot = snapshot(2, 3 * MAX_EXCEPTIONS as i32);
+    snapshot.topics[2].account = Account::user("small");
+    snapshot.topics[2].replicas.truncate(1);
+    for led in snapshot.topics.iter_mut().flat_map(|topic| &mut topic.replicas).filter_map(|one| one.led.as_mut()) {
+        led.is_under_replicated = true;
+    }
+    let text = written(&snapshot, 100, &mut BTreeSet::new());
+    assert_eq!(series(&text, "kafka_log_log_size")[1..], ["{topic=0} 3000000000", "{topic=1,partition=0} 1000000"]);
+    assert!(series(&text, "kafka_cluster_partition_underreplicated").contains(&"{topic=1,partition=0} 1".to_owned()));
+}
+
+#[test]
 fn groups_are_not_reported_once_their_journal_has_another_leader() {
     let mut snapshot = snapshot(1, 1);
-    assert_eq!(series(&written(&snapshot, 100, &mut true), "odradek_groups")[3], "{type=classic,state=Stable} 1");
+    assert_eq!(
+        series(&written(&snapshot, 100, &mut BTreeSet::new()), "odradek_groups")[3],
+        "{type=classic,state=Stable} 1"
+    );
     snapshot.topics[0].replicas[0].led = None;
-    let text = written(&snapshot, 100, &mut true);
+    let text = written(&snapshot, 100, &mut BTreeSet::new());
     assert_eq!(series(&text, "odradek_groups")[3], "{type=classic,state=Stable} 0");
     assert!(!text.contains("group-0"), "{text}");
 }
@@ -172,7 +202,7 @@ fn thread_time(start: Instant) -> Duration {
 fn a_hundred_thousand_partitions_need_fewer_than_fifty_thousand_series() {
     let (snapshot, start) = (snapshot(10_000, 10), Instant::now());
     let before = thread_time(start);
-    let text = written(&snapshot, 20_000, &mut true);
+    let text = written(&snapshot, 20_000, &mut BTreeSet::new());
     let after_text = thread_time(start);
     let compressed = gzip(&text);
     let after_gzip = thread_time(start);

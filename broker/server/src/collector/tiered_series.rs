@@ -3,22 +3,24 @@
 use std::cmp::Reverse;
 
 use odradek_metadata::{Image, TopicImage};
-use odradek_model::{BrokerId, TopicIdPartition};
+use odradek_model::{Account, BrokerId, TopicIdPartition};
 use odradek_tiering_tasks::bucket::BucketStats;
 use odradek_tiering_tasks::bucket_manager::BucketManagerStatus;
 use odradek_tiering_tasks::{BackupStatus, Tiering, TieringStatus};
 
 use super::MetricSources;
 use super::text::Exposition;
+use crate::report_limits::take_evenly;
 
 const KAFKA_PREFIX: &str = "kafka_server_brokertopicmetrics_";
 /// The four series of each topic are 10,000 at this number.
 const MAX_TIERED_TOPICS: usize = 2_500;
 
 /// The totals of a topic's tiered partitions that this broker leads.
-#[derive(Clone, Copy, Default)]
+#[derive(Clone, Default)]
 struct TieredTopic<'a> {
     name: &'a str,
+    account: Account,
     remote_bytes: u64,
     pending_bytes: u64,
     pending_segments: u64,
@@ -35,7 +37,11 @@ impl<'a> TieredTopic<'a> {
                 continue;
             };
             let backlog = tiering.backlog(TopicIdPartition { topic: topic.id, partition }).unwrap_or_default();
-            let totals = totals.get_or_insert(Self { name: topic.name.as_str(), ..Self::default() });
+            let totals = totals.get_or_insert_with(|| Self {
+                name: topic.name.as_str(),
+                account: topic.account.clone(),
+                ..Self::default()
+            });
             totals.remote_bytes = totals.remote_bytes.saturating_add(state.remote_bytes());
             totals.pending_bytes += backlog.bytes;
             totals.pending_segments += backlog.segments;
@@ -66,9 +72,9 @@ pub(super) fn write(text: &mut Exposition, sources: &MetricSources) {
 fn write_topics(text: &mut Exposition, mut topics: Vec<TieredTopic<'_>>) {
     text.gauge("odradek_tiered_overdue_partitions", "Led partitions with an upload that is due and not committed")
         .value(topics.iter().map(|topic| topic.overdue_partitions).sum::<usize>());
-    // Alerts depend on the topics that are overdue, so the limit drops the others first.
+    // Alerts depend on the topics that are overdue, so the limit drops an account's other topics first.
     topics.sort_by_key(|topic| (topic.overdue_partitions == 0, Reverse(topic.remote_bytes)));
-    topics.truncate(MAX_TIERED_TOPICS);
+    let topics = take_evenly(topics, MAX_TIERED_TOPICS, |topic| topic.account.clone());
     let mut gauge = |name: &str, help: &str, value: fn(&TieredTopic<'_>) -> u64| {
         let name = format!("{KAFKA_PREFIX}{name}");
         let mut family = text.gauge(&name, help);

@@ -1,9 +1,13 @@
 // SPDX-License-Identifier: Apache-2.0
 //! The series of the cluster, of topics and of partitions, within their limits (docs/reference/metrics.md, "Limits").
+use std::collections::BTreeSet;
+
+use odradek_model::Account;
 use odradek_replication_tasks::metrics::TopicTraffic;
 
 use super::snapshot::{ClusterFacts, LedPartition, Snapshot};
 use super::text::{Exposition, Family};
+use crate::report_limits::{in_turns, take_evenly};
 
 /// Maximum series for the partitions in one state. After the loss of a broker all partitions can be in several.
 pub(super) const MAX_EXCEPTIONS: usize = 1_000;
@@ -19,7 +23,7 @@ const TRAFFIC: [(&str, &str); 7] = [
     ("kafka_server_brokertopicmetrics_failedfetchrequests_total", "Failed Fetch requests, counted per partition"),
 ];
 
-pub(super) fn write(text: &mut Exposition, snapshot: &Snapshot, is_by_partition: bool) {
+pub(super) fn write(text: &mut Exposition, snapshot: &Snapshot, summed: &BTreeSet<Account>) {
     if let Some(cluster) = &snapshot.cluster {
         write_cluster(text, cluster);
         write_topic_facts(text, cluster);
@@ -28,19 +32,17 @@ pub(super) fn write(text: &mut Exposition, snapshot: &Snapshot, is_by_partition:
     write_counts(text, snapshot);
     write_states(text, snapshot);
     let mut sizes = text.gauge("kafka_log_log_size", "Size of a replica's log in bytes");
-    if is_by_partition {
-        for (topic, replica) in snapshot.replicas() {
-            sizes.series(&[("topic", topic), ("partition", &replica.index.to_string())], replica.size_bytes);
-        }
-        write_offsets(text, snapshot);
-    } else {
-        for topic in &snapshot.topics {
-            sizes.series(
-                &[("topic", &topic.name)],
-                topic.replicas.iter().map(|replica| replica.size_bytes).sum::<u64>(),
-            );
+    for topic in &snapshot.topics {
+        if summed.contains(&topic.account) {
+            let size: u64 = topic.replicas.iter().map(|replica| replica.size_bytes).sum();
+            sizes.series(&[("topic", &topic.name)], size);
+        } else {
+            for replica in &topic.replicas {
+                sizes.series(&[("topic", &topic.name), ("partition", &replica.index.to_string())], replica.size_bytes);
+            }
         }
     }
+    write_offsets(text, snapshot, summed);
 }
 
 fn write_cluster(text: &mut Exposition, cluster: &ClusterFacts) {
@@ -128,8 +130,11 @@ fn write_states(text: &mut Exposition, snapshot: &Snapshot) {
     // Writes the normal value without labels, and the other one for each exception.
     let write = |mut family: Family<'_>, normal: u8, is_exception: fn(&LedPartition) -> bool| {
         family.value(normal);
-        for (topic, index, _) in snapshot.led().filter(|(_, _, led)| is_exception(led)).take(MAX_EXCEPTIONS) {
-            family.series(&[("topic", topic), ("partition", &index.to_string())], 1 - normal);
+        // Topics take turns too, because the topics of all the operator's tenants have one account.
+        let exceptions =
+            in_turns(snapshot.led().filter(|(_, _, led)| is_exception(led)), |&(topic, ..)| (&topic.name, 1));
+        for (topic, index, _) in take_evenly(exceptions, MAX_EXCEPTIONS, |&(topic, ..)| &topic.account) {
+            family.series(&[("topic", &topic.name), ("partition", &index.to_string())], 1 - normal);
         }
     };
     for name in ["kafka_cluster_partition_underreplicated", "kafka_topic_partition_under_replicated_partition"] {
@@ -143,13 +148,14 @@ fn write_states(text: &mut Exposition, snapshot: &Snapshot) {
     write(family, 1, |led| !led.is_preferred);
 }
 
-fn write_offsets(text: &mut Exposition, snapshot: &Snapshot) {
+fn write_offsets(text: &mut Exposition, snapshot: &Snapshot, summed: &BTreeSet<Account>) {
+    let partitions = || snapshot.led().filter(|(topic, ..)| !summed.contains(&topic.account));
     let mut current = text.gauge("kafka_topic_partition_current_offset", "High watermark of a partition");
-    for (topic, index, led) in snapshot.led() {
-        current.series(&[("topic", topic), ("partition", &index.to_string())], led.high_watermark);
+    for (topic, index, led) in partitions() {
+        current.series(&[("topic", &topic.name), ("partition", &index.to_string())], led.high_watermark);
     }
     let mut oldest = text.gauge("kafka_topic_partition_oldest_offset", "Log start offset of a partition");
-    for (topic, index, led) in snapshot.led() {
-        oldest.series(&[("topic", topic), ("partition", &index.to_string())], led.log_start_offset);
+    for (topic, index, led) in partitions() {
+        oldest.series(&[("topic", &topic.name), ("partition", &index.to_string())], led.log_start_offset);
     }
 }

@@ -8,6 +8,7 @@ use odradek_records::record_age;
 use odradek_wire::private::{ConsumerLagRequest, ConsumerLagResponse, LedPartition, ReadableRange, UnreadOffset};
 
 use super::report::{LagReport, Lookup, PartitionLag};
+use crate::report_limits::in_turns;
 
 /// Maximum timestamps that one request asks for: what a leader finds in its page cache within its time.
 pub(super) const MAX_LOOKUPS: usize = 20_000;
@@ -58,14 +59,15 @@ pub(super) fn requests(
                 if let Some(position) = position.filter(|_| !is_known) {
                     // Of equal ones the oldest measurement first, so that each gets its turn.
                     let urgency = (rank, partition.millis.is_some(), partition.measured_at);
-                    lookups.push((urgency, position, partition.committed));
+                    lookups.push((urgency, &group.account, position, partition.committed));
                 }
             }
         }
     }
     lookups.sort_by_key(|(urgency, ..)| *urgency);
     let mut asked = HashSet::new();
-    for (_, (leader, position), offset) in lookups {
+    for (_, _, (leader, position), offset) in in_turns(lookups, |(_, account, (leader, _), _)| ((*leader, *account), 1))
+    {
         let offsets = &mut requests.entry(leader).or_default().offsets;
         if offsets.len() < MAX_LOOKUPS && asked.insert((leader, position, offset)) {
             offsets.push(UnreadOffset { position, offset });

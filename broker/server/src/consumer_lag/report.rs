@@ -6,7 +6,9 @@ use std::sync::Arc;
 
 use odradek_coordinator_tasks::JournalGroups;
 use odradek_groups::{CommittedTopic, GroupSize, GroupState};
-use odradek_model::{MonotonicTime, Offset, Timestamp, TopicId, TopicName};
+use odradek_model::{Account, MonotonicTime, Offset, Timestamp, TopicId, TopicName};
+
+use crate::report_limits::in_turns;
 
 /// Maximum committed offsets in a report: two groups that each read 100,000 partitions. Each needs 96 bytes, and two reports
 /// exist during a measurement.
@@ -22,7 +24,7 @@ pub(crate) struct LagReport {
     pub(crate) journals: BTreeMap<i32, JournalCounts>,
     /// Rebalances since the start of the broker. Lacks those after the last measurement of an unloaded coordinator.
     pub(crate) rebalances: u64,
-    /// Groups with members first, and of these the smaller ones.
+    /// The accounts take turns. Within an account, groups with members come first, and of these the smaller ones.
     pub(crate) groups: Vec<GroupLag>,
 }
 
@@ -40,6 +42,7 @@ pub(crate) struct JournalCounts {
 #[derive(Debug)]
 pub(crate) struct GroupLag {
     pub(crate) id: Arc<str>,
+    pub(crate) account: Account,
     /// Its partition of `__consumer_offsets`.
     pub(crate) journal: i32,
     pub(crate) members: usize,
@@ -141,7 +144,13 @@ impl LagReport {
                 (!partitions.is_empty()).then_some(TopicLag { name, id, partitions, uncommitted, lacks_offset })
             };
             let topics = committed.iter().filter_map(topic_lag).collect();
-            next.groups.push(GroupLag { id: group.group_id, journal, members: group.members, topics });
+            next.groups.push(GroupLag {
+                id: group.group_id,
+                account: group.account,
+                journal,
+                members: group.members,
+                topics,
+            });
         }
         next
     }
@@ -156,6 +165,9 @@ impl LagReport {
         }
         // The sort is stable, so that each measurement selects the same groups.
         groups.sort_by_key(|(_, group)| (group.members == 0, group.offsets));
+        // A group costs the larger of its parts of the two limits.
+        let cost = |group: &GroupSize| group.offsets.max(group.topics.max(1) * (MAX_OFFSETS / MAX_GROUP_TOPICS));
+        let mut groups = in_turns(groups, |(_, group)| (group.account.clone(), cost(group)));
         let (mut offsets, mut topics) = (0, 0);
         groups.retain(|(journal, group)| {
             let with_group = (offsets + group.offsets, topics + group.topics.max(1));

@@ -4,7 +4,7 @@ use std::collections::HashMap;
 
 use odradek_coordinator_tasks::JournalGroups;
 use odradek_groups::{ClassicState, CommittedTopic, GroupSize, GroupState};
-use odradek_model::{MonotonicTime, Offset, TopicId, TopicName};
+use odradek_model::{Account, MonotonicTime, Offset, TopicId, TopicName};
 use odradek_wire::private::{ReadableRange, UnreadOffset};
 use uuid::Uuid;
 
@@ -45,6 +45,7 @@ impl TestCluster {
         let size = |(id, members, offsets): &(String, usize, Vec<Offset>)| GroupSize {
             group_id: id.as_str().into(),
             state: GroupState::Classic(if *members == 0 { ClassicState::Empty } else { ClassicState::Stable }),
+            account: Account::COMMON,
             members: *members,
             topics: 1,
             offsets: offsets.len(),

@@ -12,6 +12,7 @@ use odradek_wire::messages::{BackupReport, DeletedTopicReport, TopicRestoreRepor
 use super::signed;
 use crate::authorization::Access;
 use crate::broker::Broker;
+use crate::report_limits::take_evenly;
 
 /// With the longest names, each list of topics adds 30 KB to a response.
 const MAX_LISTED_TOPICS: usize = 100;
@@ -48,10 +49,13 @@ impl Broker {
         // The sentence about the lagging partition can name any topic.
         let lagging = status.lagging.filter(|_| image.topics().all(|topic| may_describe(access, &topic.name)));
         let unprotected: Vec<&TopicName> = image.unprotected_topics().collect();
-        let visible_unprotected = unprotected.iter().filter(|name| may_describe(access, name)).take(MAX_LISTED_TOPICS);
+        let visible_unprotected = unprotected.iter().filter(|name| may_describe(access, name));
+        let visible_unprotected =
+            take_evenly(visible_unprotected, MAX_LISTED_TOPICS, |name| image.topic(name).map(|topic| &topic.account));
         let mut kept: Vec<_> = image.deleted_tiered_topics().filter(|(_, topic)| topic.kept.is_some()).collect();
         kept.sort_by_key(|(_, topic)| Reverse(topic.deleted_ms));
-        let visible_kept = kept.iter().filter(|(_, topic)| may_describe(access, &topic.name)).take(MAX_LISTED_TOPICS);
+        let visible_kept = kept.iter().filter(|(_, topic)| may_describe(access, &topic.name));
+        let visible_kept = take_evenly(visible_kept, MAX_LISTED_TOPICS, |(_, topic)| topic.account.clone());
         let retention_ms = self.settings.current_number(&image, self.id, DELETED_TOPIC_RETENTION);
         let restore =
             image.topic_restore().map(|restore| self.topic_restore_report(&image, restore, status.restore, access));
@@ -62,9 +66,12 @@ impl Broker {
             recovery_point_age_ms: status.age_ms,
             lagging: lagging.unwrap_or_default().into(),
             unprotected_count: i32::try_from(unprotected.len()).unwrap_or(i32::MAX),
-            unprotected: visible_unprotected.map(|name| name.as_str().into()).collect(),
+            unprotected: visible_unprotected.into_iter().map(|name| name.as_str().into()).collect(),
             deleted_count: i32::try_from(kept.len()).unwrap_or(i32::MAX),
-            deleted: visible_kept.filter_map(|(id, topic)| deleted_topic_report(*id, topic, retention_ms)).collect(),
+            deleted: visible_kept
+                .into_iter()
+                .filter_map(|(id, topic)| deleted_topic_report(*id, topic, retention_ms))
+                .collect(),
             topic_restore: restore.unwrap_or_default(),
         })
     }

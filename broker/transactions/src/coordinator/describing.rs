@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use odradek_coordinator::JournalValue;
-use odradek_model::{MonotonicTime, ProducerId, ProducerIdAndEpoch, Timestamp};
+use odradek_model::{Account, MonotonicTime, ProducerId, ProducerIdAndEpoch, Timestamp};
 use odradek_pattern::{Alphabet, translate_re2};
 use regex::{Regex, RegexBuilder};
 use thiserror::Error;
@@ -84,6 +84,8 @@ impl IdPattern {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct TransactionSummary {
     pub transactional_id: Arc<str>,
+    /// The account that the id is charged to.
+    pub account: Account,
     pub producer_id: ProducerId,
     pub state: TransactionState,
 }
@@ -116,6 +118,7 @@ impl TransactionCoordinator {
                 && filter.min_duration_ms.is_none_or(|min| duration_ms > min);
             matches.then(|| TransactionSummary {
                 transactional_id: Arc::clone(id),
+                account: metadata.account.clone(),
                 producer_id: metadata.producer.id,
                 state: metadata.state,
             })
@@ -166,8 +169,12 @@ mod tests {
 
     #[test]
     fn a_slow_pattern_is_given_up() {
-        let summary =
-            TransactionSummary { transactional_id: Arc::from("a"), producer_id: 1, state: TransactionState::Empty };
+        let summary = TransactionSummary {
+            transactional_id: Arc::from("a"),
+            account: Account::COMMON,
+            producer_id: 1,
+            state: TransactionState::Empty,
+        };
         let pattern = IdPattern::new("a").expect("a pattern");
         let select = |ids: usize| {
             let mut times = (0..).step_by(100).map(MonotonicTime);

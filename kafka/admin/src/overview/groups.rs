@@ -89,6 +89,10 @@ pub struct Group {
     /// Whether the coordinator has reported the committed offsets.
     #[serde(skip)]
     pub are_offsets_known: bool,
+    /// Its position in the list of its coordinator. Odradek lists the groups of the accounts in turns, so a limit that
+    /// prefers low positions is divided evenly among the accounts.
+    #[serde(skip)]
+    pub list_position: usize,
     /// What the account may do with the group.
     #[serde(skip)]
     pub rights: Rights,
@@ -246,8 +250,10 @@ impl Survey<'_> {
         let mut groups = self.listed_groups(|name| matches(name, &words)).await;
         if groups.len() > MAX_GROUPS {
             let (all, shown) = (grouped_digits(groups.len() as i64), grouped_digits(MAX_GROUPS as i64));
-            self.note(format!("Of {all} groups only the first {shown} by name were read. Search for the others."));
+            self.note(format!("Of {all} groups only {shown} were read. Search for the others."));
+            groups.sort_by_key(|group| group.list_position);
             groups.truncate(MAX_GROUPS);
+            groups.sort_by(|one, other| one.name.cmp(&other.name));
         }
         GroupList { groups, missing: self.missing.clone() }
     }
@@ -259,8 +265,11 @@ impl Survey<'_> {
             if response.error_code != 0 {
                 self.note_refusal(&format!("The groups of broker {coordinator}"), response.error_code);
             }
-            for listed in response.groups.iter().filter(|listed| is_wanted(&listed.group_id)) {
-                let mut group = Group { name: listed.group_id.to_string(), coordinator, ..Group::default() };
+            for (list_position, listed) in
+                response.groups.iter().filter(|listed| is_wanted(&listed.group_id)).enumerate()
+            {
+                let mut group =
+                    Group { name: listed.group_id.to_string(), coordinator, list_position, ..Group::default() };
                 group.set_listed(listed);
                 groups.push(group);
             }

@@ -84,9 +84,8 @@ impl Survey<'_> {
         for group in groups.iter() {
             let mut lagging: Vec<_> = group.partitions.iter().filter(|one| is_wanted(group, one)).collect();
             lagging.sort_by_key(|partition| Reverse(partition.lag));
-            ranked.extend(
-                lagging.into_iter().filter_map(|one| Unread::of(one).zip(one.end)).take(MAX_LOOKUPS).enumerate(),
-            );
+            let wanted = lagging.into_iter().filter_map(|one| Unread::of(one).zip(one.end)).take(MAX_LOOKUPS);
+            ranked.extend(wanted.enumerate().map(|(rank, wanted)| ((rank, group.list_position), wanted)));
         }
         ranked.sort_by_key(|(rank, _)| *rank);
         let mut seen = HashSet::new();

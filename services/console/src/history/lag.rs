@@ -124,20 +124,27 @@ impl Lags {
         self.time = now;
         self.add_arrivals(now, groups);
         let mut count: usize = self.groups.values().map(BTreeMap::len).sum();
-        let mut is_full = false;
+        let mut pairs = Vec::new();
         for group in groups.iter().filter(|group| group.name.len() <= MAX_NAME_BYTES) {
-            for partitions in group.partitions.chunk_by(|one, other| one.topic == other.topic) {
-                let topic = &partitions[0].topic;
-                if !self.groups.get(&group.name).is_some_and(|topics| topics.contains_key(topic)) {
-                    if count == MAX_SERIES {
-                        is_full = true;
-                        continue;
-                    }
-                    count += 1;
+            let topics = (1..).zip(group.partitions.chunk_by(|one, other| one.topic == other.topic));
+            // Neither many groups of one account nor many topics of one group take all series.
+            pairs.extend(
+                topics.map(|(number, partitions): (usize, _)| (number * (group.list_position + 1), group, partitions)),
+            );
+        }
+        pairs.sort_by_key(|(rank, ..)| *rank);
+        let mut is_full = false;
+        for (_, group, partitions) in pairs.into_iter().take(MAX_SERIES) {
+            let topic = &partitions[0].topic;
+            if !self.groups.get(&group.name).is_some_and(|topics| topics.contains_key(topic)) {
+                if count == MAX_SERIES {
+                    is_full = true;
+                    continue;
                 }
-                let topics = self.groups.entry(group.name.clone()).or_default();
-                topics.entry(topic.clone()).or_default().add(now, partitions);
+                count += 1;
             }
+            let topics = self.groups.entry(group.name.clone()).or_default();
+            topics.entry(topic.clone()).or_default().add(now, partitions);
         }
         // A group is absent while its coordinator moves, so its history stays, unless another group needs the memory.
         let oldest = if is_full { now } else { now - DAY_MS };

@@ -132,6 +132,18 @@ fn groups_above_the_limit_get_a_history_when_others_are_gone() {
 }
 
 #[test]
+fn the_first_group_of_another_account_gets_a_history_at_the_limit() {
+    let history = History::default();
+    let listed = |name: &str, list_position| Group { list_position, ..group(name, &[("orders", 0, 0)]) };
+    let many = || (0..MAX_SERIES).map(|number| listed(&format!("group-{number:05}"), number));
+    add_groups(&history, 0, many().collect());
+    for step in 1..=2 {
+        add_groups(&history, step, many().chain([listed("other", 1)]).collect());
+    }
+    assert!(history.lag(&listed("other", 1), START, HOUR_MS).is_some());
+}
+
+#[test]
 fn rates_count_only_visible_topics() {
     let history = History::default();
     for step in 0..2 {
