@@ -16,6 +16,7 @@ mod large_state;
 mod logged_in;
 mod remote_reads;
 mod share_groups;
+mod shared_resources;
 mod streams_groups;
 mod wrong_passwords;
 
@@ -35,6 +36,7 @@ pub(crate) use remote_reads::RemoteReadAttack;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use serde::{Deserialize, Serialize};
 pub(crate) use share_groups::ShareGroupAttack;
+pub(crate) use shared_resources::SharedResource;
 use std::io::{BufRead, BufReader, Write};
 use std::net::Ipv4Addr;
 use std::process::{Child, ChildStdin, Command, Stdio};
@@ -83,6 +85,8 @@ pub(crate) enum Attack {
     ClientMetrics(ClientMetricsAttack),
     /// Uses up a limit of stored state.
     StoredState(StoredState),
+    /// Uses up connections, segments, or the room in metrics and lists.
+    SharedResource(SharedResource),
     /// Opens more connections than the broker accepts.
     IdleConnections,
     /// Begins TLS handshakes and does not continue them.
@@ -237,6 +241,7 @@ fn prepare(order: &Order) -> Result<Start> {
         Attack::Controller(attack) => controller::build_and_repeat(sources, attack),
         Attack::StoredState(state) => full_limits::build_and_repeat(sources, state),
         Attack::ClientMetrics(attack) => client_metrics::push_repeatedly(sources, attack),
+        Attack::SharedResource(resource) => shared_resources::use_up(resource),
         Attack::WrongPasswords => wrong_passwords::send(sources),
         attack => held_connections::hold(sources, attack),
     })

@@ -4,7 +4,7 @@
 use crate::accounts::Account;
 use crate::attack::{
     Attack, ClientMetricsAttack, ConsumerGroupAttack, ControllerAttack, FetchAttack, LargeState, RemoteReadAttack,
-    ShareGroupAttack, StreamsGroupAttack,
+    ShareGroupAttack, SharedResource, StreamsGroupAttack,
 };
 use crate::requests::request_names;
 use crate::stored_state::StoredState;
@@ -34,7 +34,7 @@ const WITHOUT_ACCOUNT: [(&str, Attack); 6] = [
 ];
 
 /// The worst attacks of each kind, for `make test`.
-const SHORT: [&str; 9] = [
+const SHORT: [&str; 10] = [
     // The most memory.
     "stalled-requests/outsider",
     "Produce/writer",
@@ -43,6 +43,7 @@ const SHORT: [&str; 9] = [
     // The most processor time for each byte of a request.
     "ElectLeaders/outsider",
     "unread-responses/writer",
+    "shared-resources/connections",
     "idle-connections/same-address",
     "wrong-passwords/same-address",
     "unfinished-frames/same-address",
@@ -103,6 +104,10 @@ pub(crate) fn all(separately: bool) -> Vec<Case> {
     }
     for (name, state) in StoredState::ALL {
         cases.push(Case::new(format!("stored-state/{name}"), Some(Attack::StoredState(state)), Operation::WITH_QUEUE));
+    }
+    for (name, resource) in SharedResource::ALL {
+        let attack = Some(Attack::SharedResource(resource));
+        cases.push(Case::new(format!("shared-resources/{name}"), attack, resource.victims()));
     }
     for (name, attack) in ControllerAttack::ALL {
         cases.push(Case::new(

@@ -52,6 +52,9 @@ pub(crate) fn run(case: &Case, start: fn() -> Result<Cluster>, seconds: u64, lat
         cluster.add_bucket()?;
         attack.build(&cluster.endpoints)?;
     }
+    if let Some(Attack::SharedResource(resource)) = case.attack {
+        resource.configure(&mut cluster)?;
+    }
     let victims = case.victims.iter().map(|operation| Victim::prepare(*operation, &cluster.endpoints, latencies));
     let victims: Vec<Victim> = victims.collect::<Result<_>>()?;
     let duration = Duration::from_secs(seconds);
@@ -83,6 +86,9 @@ pub(crate) fn run(case: &Case, start: fn() -> Result<Cluster>, seconds: u64, lat
         && written > limit
     {
         failures.push(format!("internal topics: {} MiB, at most {}", written >> 20, limit >> 20));
+    }
+    if let Some(Attack::SharedResource(resource)) = case.attack {
+        failures.extend(resource.check(&mut cluster).err().map(|error| format!("{error:#}")));
     }
     failures.extend(cluster.faults());
     if case.attack.as_ref().is_some_and(Attack::leaves_state) {

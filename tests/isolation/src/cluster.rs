@@ -39,6 +39,8 @@ pub(crate) struct Cluster {
     pub(crate) folder: TestFolder,
     /// `None` for `odradek dev`.
     pub(crate) builder: Option<BrokerBuilder>,
+    /// The certificate of the super user; `None` for `odradek dev`.
+    pub(crate) administrator: Option<TlsFiles>,
 }
 
 /// The URL of a collector for client metrics that never responds.
@@ -91,12 +93,18 @@ impl Cluster {
         let process = builder.start()?;
         let files = |identity| TlsFiles { authority: signed.authority.clone(), identity: Some(identity) };
         let endpoints = Endpoints { scram, plain, certificates, http, files: files(signed.victim) };
-        let mut cluster = Self { process, endpoints, memory_limit: MEMORY_LIMIT, folder, builder: Some(builder) };
+        let administrator = Some(files(signed.administrator));
+        let mut cluster =
+            Self { process, endpoints, memory_limit: MEMORY_LIMIT, folder, builder: Some(builder), administrator };
         cluster.wait_until_ready()?;
-        let tls = files(signed.administrator).load()?;
-        let stream = connect(Ipv4Addr::LOCALHOST, certificates, TIMEOUT)?;
-        set_up(&mut Connection::encrypted(stream, &tls)?).context("creating topics and accounts")?;
+        set_up(&mut cluster.administrator()?).context("creating topics and accounts")?;
         Ok(cluster)
+    }
+
+    /// Connects as the super user.
+    pub(crate) fn administrator(&self) -> Result<Connection> {
+        let tls = self.administrator.as_ref().context("the cluster has no super user")?.load()?;
+        Connection::encrypted(connect(Ipv4Addr::LOCALHOST, self.endpoints.certificates, TIMEOUT)?, &tls)
     }
 
     /// Kills the broker and starts it again with its data. Does nothing with `odradek dev`, whose ports would change.
@@ -129,11 +137,19 @@ impl Cluster {
     /// # Errors
     /// As for [`Self::restart`].
     pub(crate) fn add_bucket(&mut self) -> Result<()> {
-        let Some(builder) = &self.builder else { return Ok(()) };
         let bucket = self.folder.path().join("bucket");
-        std::fs::create_dir(&bucket)?;
+        std::fs::create_dir_all(&bucket)?;
+        self.reconfigure(|config| config["tieredStorage"] = json!({"url": format!("file://{}", bucket.display())}))
+    }
+
+    /// Restarts the broker with a changed configuration file. Does nothing with `odradek dev`.
+    ///
+    /// # Errors
+    /// As for [`Self::restart`].
+    pub(crate) fn reconfigure(&mut self, change: impl FnOnce(&mut Value)) -> Result<()> {
+        let Some(builder) = &self.builder else { return Ok(()) };
         let mut config: Value = serde_json::from_slice(&std::fs::read(builder.config_file())?)?;
-        config["tieredStorage"] = json!({"url": format!("file://{}", bucket.display())});
+        change(&mut config);
         builder.configure(config)?;
         self.restart()
     }
@@ -155,7 +171,12 @@ impl Cluster {
 
     /// The size of the internal topics.
     pub(crate) fn journal_bytes(&self) -> u64 {
-        journal_bytes(self.folder.path(), false)
+        self.segment_sizes("__").iter().sum()
+    }
+
+    /// The size of each segment of the topics whose names begin with `prefix`.
+    pub(crate) fn segment_sizes(&self, prefix: &str) -> Vec<u64> {
+        segment_sizes(self.folder.path(), prefix, false)
     }
 
     /// Kills the process, as the kernel does in a pod that exceeds its memory limit.
@@ -277,19 +298,19 @@ fn rights_for_coordinators() -> [AclCreation; 7] {
     })
 }
 
-/// The size of the segments of coordinators below a folder. Files that the broker deletes meanwhile are left out.
-fn journal_bytes(path: &Path, is_journal: bool) -> u64 {
-    let of_entry = |entry: std::fs::DirEntry| {
+/// The sizes of the segments in the directories whose names begin with `prefix`. Files that the broker deletes meanwhile are
+/// left out.
+fn segment_sizes(path: &Path, prefix: &str, is_selected: bool) -> Vec<u64> {
+    let mut sizes = Vec::new();
+    for entry in std::fs::read_dir(path).into_iter().flatten().flatten() {
         let path = entry.path();
         if path.is_dir() {
-            journal_bytes(&path, entry.file_name().to_string_lossy().starts_with("__"))
-        } else if is_journal && path.extension().is_some_and(|extension| extension == "log") {
-            entry.metadata().map_or(0, |metadata| metadata.len())
-        } else {
-            0
+            sizes.extend(segment_sizes(&path, prefix, entry.file_name().to_string_lossy().starts_with(prefix)));
+        } else if is_selected && path.extension().is_some_and(|extension| extension == "log") {
+            sizes.extend(entry.metadata().map(|metadata| metadata.len()));
         }
-    };
-    std::fs::read_dir(path).into_iter().flatten().flatten().map(of_entry).sum()
+    }
+    sizes
 }
 
 fn succeeded(codes: impl Iterator<Item = i16>) -> Result<()> {

@@ -49,6 +49,6 @@ impl Cluster {
             http,
             files,
         };
-        Ok(Self { process, endpoints, memory_limit: MEMORY_LIMIT, folder, builder: None })
+        Ok(Self { process, endpoints, memory_limit: MEMORY_LIMIT, folder, builder: None, administrator: None })
     }
 }

@@ -130,7 +130,10 @@ fn check(arguments: &Arguments) -> Result<()> {
     let mut cases = if arguments.short { cases::short() } else { cases::all(arguments.separately) };
     cases.retain(|case| cases::is_selected(&case.name, &arguments.only));
     // The limits of `odradek dev` follow from the memory of the whole machine.
-    cases.retain(|case| !(arguments.dev && matches!(case.attack, Some(attack::Attack::StoredState(_)))));
+    cases.retain(|case| {
+        !(arguments.dev
+            && matches!(case.attack, Some(attack::Attack::StoredState(_) | attack::Attack::SharedResource(_))))
+    });
     ensure!(!cases.is_empty(), "no attack has such a name; --list prints all names");
     if arguments.list {
         for case in &cases {

@@ -247,7 +247,7 @@ fn on_open_connection(
     })
 }
 
-fn request_versions(connection: &mut Connection) -> Result<()> {
+pub(crate) fn request_versions(connection: &mut Connection) -> Result<()> {
     let request = ApiVersionsRequest {
         client_software_name: "isolation".into(),
         client_software_version: "1".into(),
