@@ -7,6 +7,7 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use clap::{Args, ValueEnum};
+use odradek_admin::queue::JobSchemas;
 use odradek_admin::records::{Filter, Lookup, Ranges, Unchecked, Verdict};
 use odradek_assembly::signals::StopSignals;
 use odradek_client::{
@@ -38,7 +39,7 @@ const LEAVE_TIMEOUT: Duration = Duration::from_secs(5);
 /// a partition that loses its leader later.
 const LEADER_TIMEOUT: Duration = Duration::from_mins(1);
 const LEADER_INTERVAL: Duration = Duration::from_millis(500);
-/// How long a filter waits for a schema, and how often it checks. That is enough for three lookups, and for a restart of
+/// How long a filter or a worker waits for a schema, and how often it checks. That is enough for three lookups, and for a restart of
 /// the registry.
 const SCHEMA_TIMEOUT: Duration = Duration::from_secs(30);
 const SCHEMA_INTERVAL: Duration = Duration::from_millis(500);
@@ -173,7 +174,17 @@ pub(crate) async fn run(arguments: Arguments) -> anyhow::Result<ExitCode> {
     };
     if let Some(group) = arguments.queue {
         let Arguments { topic, acknowledge: acknowledgement, max_messages: left, exit_at_end, .. } = arguments;
-        let worker = Worker { group, topic, format, decoder, acknowledgement, left, exit_at_end };
+        let worker = Worker {
+            group,
+            topic,
+            format,
+            decoder,
+            acknowledgement,
+            left,
+            exit_at_end,
+            schemas: JobSchemas::default(),
+            outage: None,
+        };
         let outcome = worker.run(&mut client, &mut stop).await;
         return suggest_name(&mut client, outcome.map(|()| ExitCode::SUCCESS)).await;
     }

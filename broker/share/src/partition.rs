@@ -120,7 +120,11 @@ impl SharePartition {
         let mut needs_write = false;
         for change in changes {
             match change.state {
-                State::Locked { deadline, .. } => self.next_expiry = self.next_expiry.min(deadline),
+                State::Locked { deadline, is_postponed, .. } => {
+                    self.next_expiry = self.next_expiry.min(deadline);
+                    // An earlier write may have stored the attempt.
+                    needs_write |= is_postponed;
+                }
                 _ => needs_write = true,
             }
         }

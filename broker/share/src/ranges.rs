@@ -23,13 +23,13 @@ pub(crate) enum State {
         is_released: bool,
     },
     /// Never delivered. Records with a timestamp below `not_before` are finished; the others wait for theirs.
-    Delayed {
-        not_before: Timestamp,
-        reread_at: MonotonicTime,
-    },
+    Delayed { not_before: Timestamp, reread_at: MonotonicTime },
     Locked {
         owner: Owner,
         deadline: MonotonicTime,
+        /// Whether the owner has postponed the records. The lock then only keeps them from being delivered: it counts as
+        /// no attempt, and cannot be acknowledged.
+        is_postponed: bool,
     },
     /// The dead letters are written when the write with `sequence`, or a later one, is stored.
     Archiving {
@@ -115,6 +115,10 @@ impl Range {
 
     pub(crate) fn owner(&self) -> Option<Owner> {
         if let State::Locked { owner, .. } = self.state { Some(owner) } else { None }
+    }
+
+    pub(crate) fn is_postponed(&self) -> bool {
+        matches!(self.state, State::Locked { is_postponed: true, .. })
     }
 
     /// The member that may still acknowledge these records although its lock has expired.

@@ -6,15 +6,18 @@ use std::ops::ControlFlow;
 use std::pin::pin;
 use std::time::Duration;
 
-use anyhow::anyhow;
+use anyhow::{Context as _, anyhow, ensure};
 use clap::ValueEnum;
+use odradek_admin::queue::JobSchemas;
 use odradek_assembly::signals::StopSignals;
 use odradek_client::{AcknowledgeError, Client, Demand, Job, Jobs, Receipt, ShareConsumer, ShareOptions};
 use odradek_model::TopicName;
+use odradek_records::RecordPart;
 use odradek_wire::ErrorCode;
-use odradek_wire::messages::AcknowledgeType;
+use odradek_wire::messages::{AcknowledgeType, QueueCounts};
 use tokio::time::{Instant, timeout};
 
+use super::SCHEMA_TIMEOUT;
 use super::decoding::RecordDecoder;
 use super::format::RecordFormat;
 use super::printer::Printer;
@@ -54,6 +57,15 @@ pub(super) struct Worker {
     /// Number of jobs that are still to be printed.
     pub(super) left: Option<u64>,
     pub(super) exit_at_end: bool,
+    pub(super) schemas: JobSchemas,
+    pub(super) outage: Option<Outage>,
+}
+
+/// A time in which jobs are postponed because their schemas cannot be looked up.
+pub(super) struct Outage {
+    /// When it began, or when the last job was printed since then.
+    last_progress: Instant,
+    last_postponement: Instant,
 }
 
 impl Worker {
@@ -98,11 +110,16 @@ impl Worker {
         is_stopping: &Cell<bool>,
     ) -> anyhow::Result<ControlFlow<()>> {
         let wanted = self.left.and_then(|left| u8::try_from(left).ok()).unwrap_or(MAX_JOBS);
-        let jobs = receive(consumer, wanted.min(*fetch_size).into()).await?;
+        let mut jobs = receive(consumer, wanted.min(*fetch_size).into()).await?;
         let is_empty = jobs.as_slice().is_empty();
-        if !is_empty {
-            self.load_schemas(&jobs).await?;
-            *fetch_size = next_fetch_size(*fetch_size, self.print(consumer, jobs, is_stopping).await?);
+        self.outage.take_if(|outage| outage.last_postponement.elapsed() > SCHEMA_TIMEOUT);
+        self.load_schemas(&jobs).await?;
+        let texts = self.format_jobs(consumer, &mut jobs).await?;
+        if !texts.is_empty() {
+            *fetch_size = next_fetch_size(*fetch_size, self.print(consumer, jobs, texts, is_stopping).await?);
+            if let Some(outage) = &mut self.outage {
+                outage.last_progress = Instant::now();
+            }
         }
         let is_done = self.left == Some(0) || (self.exit_at_end && is_empty && !self.has_jobs(client).await?);
         Ok(if is_done { ControlFlow::Break(()) } else { ControlFlow::Continue(()) })
@@ -110,27 +127,56 @@ impl Worker {
 
     async fn load_schemas(&self, jobs: &Jobs) -> anyhow::Result<()> {
         let mut lookups = Vec::new();
-        let read = jobs.for_each(|_, record| {
-            lookups.extend(self.decoder.load_schemas(&record));
+        let read = jobs.for_each(|job, record| {
+            lookups.extend(self.decoder.load_schemas(&self.schemas.backdate(job, record)));
             anyhow::Ok(())
         });
         read.await?;
-        for lookup in lookups {
-            lookup.await;
-        }
+        self.schemas.load(jobs, lookups).await;
         Ok(())
     }
 
-    async fn format_jobs(&self, jobs: &Jobs) -> anyhow::Result<Vec<Vec<u8>>> {
+    /// Postpones the jobs that can be decoded only later, and returns a text for each job that remains.
+    async fn format_jobs(&mut self, consumer: &ShareConsumer, jobs: &mut Jobs) -> anyhow::Result<Vec<Vec<u8>>> {
         let (is_terminal, mut texts) = (io::stdout().is_terminal(), Vec::new());
+        let (mut undecoded, mut failure, mut lacks_registry) = (Vec::new(), None, false);
         let formatted = jobs.for_each(|job, record| {
-            let (record, mut text) = (self.decoder.decode(record), Vec::new());
+            let (record, mut text) = (self.decoder.decode(self.schemas.backdate(job, record)), Vec::new());
+            // A registry that was not found may only be down.
+            lacks_registry |= record.lacks_lookup(RecordPart::Value, false);
+            if let Some(reason) = record.retriable_failure().or(lacks_registry.then_some("found no schema registry")) {
+                undecoded.push(job.receipt);
+                failure.get_or_insert_with(|| {
+                    format!("cannot decode the job at offset {} of {}: {reason}", record.offset, job.partition())
+                });
+                return Ok(());
+            }
             self.decoder.explain_bytes(job.partition(), &record);
             self.format.write(&mut text, is_terminal, job.partition(), &record, Some(job.delivery_count))?;
             texts.push(text);
             anyhow::Ok(())
         });
         formatted.await?;
+        let Some(failure) = failure else { return Ok(texts) };
+        if lacks_registry {
+            // The command ends, which would cost the other jobs an attempt.
+            undecoded = jobs.as_slice().iter().map(|job| job.receipt).collect();
+        }
+        self.schemas.postpone(consumer, jobs, &undecoded).await.with_context(|| failure.clone())?;
+        ensure!(
+            !lacks_registry,
+            "{failure}; name the registry with --registry, or use --raw to print the stored bytes"
+        );
+        let now = Instant::now();
+        let outage = self.outage.get_or_insert_with(|| {
+            output::note(&format!("odradek: {failure}; such jobs wait, and keep their attempts"));
+            Outage { last_progress: now, last_postponement: now }
+        });
+        outage.last_postponement = now;
+        // A worker without an end outlasts any outage.
+        let has_end = self.exit_at_end || self.left.is_some();
+        let is_stuck = texts.is_empty() && outage.last_progress.elapsed() > SCHEMA_TIMEOUT;
+        ensure!(!(has_end && is_stuck), "{failure}; the job stays in the queue, so try again");
         Ok(texts)
     }
 
@@ -140,9 +186,10 @@ impl Worker {
         &mut self,
         consumer: &ShareConsumer,
         jobs: Jobs,
+        texts: Vec<Vec<u8>>,
         is_stopping: &Cell<bool>,
     ) -> anyhow::Result<Duration> {
-        let mut printer = Printer::start(self.format_jobs(&jobs).await?)?;
+        let mut printer = Printer::start(texts)?;
         let receipts: Vec<Receipt> = jobs.as_slice().iter().map(|job| job.receipt).collect();
         let renew_interval = jobs.as_slice().iter().map(Job::lock_time).min().unwrap_or_default() / 3;
         jobs.claim(receipts.len());
@@ -196,7 +243,9 @@ impl Worker {
         let topics = client.share_offsets(&self.group).await?;
         let own = topics.iter().filter(|topic| topic.topic_name == self.topic.as_str());
         let mut partitions = own.flat_map(|topic| &topic.partitions);
-        Ok(partitions.any(|one| one.error_code != 0 || one.queue.as_ref().map_or(one.lag, |jobs| jobs.waiting) > 0))
+        // Postponed jobs count as locked.
+        let wanted = |jobs: &QueueCounts| jobs.waiting + if self.outage.is_some() { jobs.locked } else { 0 };
+        Ok(partitions.any(|one| one.error_code != 0 || one.queue.as_ref().map_or(one.lag, wanted) > 0))
     }
 }
 

@@ -4,6 +4,7 @@
 
 mod creation;
 mod peek;
+mod schemas;
 
 use std::collections::BTreeSet;
 
@@ -18,6 +19,7 @@ use crate::reset::{self, ResetPlan, ResetRequest, Selection, Target};
 use crate::settings::dead_letter_topic;
 pub use creation::{CreatedQueue, NewQueue, create};
 pub use peek::{PeekRequest, Peeked, PeekedJob, peek_dead_letters, peek_jobs};
+pub use schemas::JobSchemas;
 
 /// Queues, ordered by name.
 #[derive(Clone, Debug, Serialize)]

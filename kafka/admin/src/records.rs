@@ -25,7 +25,10 @@ mod write;
 
 pub use columns::{Columns, Mark};
 pub(crate) use cursor::{Cursor, stored_ranges};
-pub use decoder::{DecodeError, Decoded, DecodedRecord, Decoder, Decoding, Lookup, WriterSchema};
+pub use decoder::{
+    DecodeError, Decoded, DecodedRecord, Decoder, Decoding, Lookup, OPTIONAL_LOOKUP_TIMEOUT, OptionalLookups,
+    WriterSchema,
+};
 pub use filter::{Filter, FilterError, Verdict};
 pub use json::{Token, indent, tokens};
 pub use mask::{Mask, MaskError, Masked, TopicMask};

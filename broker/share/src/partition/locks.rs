@@ -13,6 +13,11 @@ pub(super) const ACCEPT: i8 = 1;
 const RELEASE: i8 = 2;
 const REJECT: i8 = 3;
 const RENEW: i8 = 4;
+const POSTPONE: i8 = 100;
+
+/// How long a postponed record is held back. A worker can pass about a thousand of them one by one in this time, and so
+/// reaches the records behind them.
+const POSTPONEMENT_MS: i64 = 5_000;
 
 /// Least time between two scans for expired locks: a tenth of the 100 ms in which the next worker is to get them.
 const EXPIRY_INTERVAL_MS: i64 = 10;
@@ -50,6 +55,11 @@ impl SharePartition {
                     Range { state: State::Available { not_before, last_owner: NO_OWNER, is_released: true }, ..range }
                 }
                 RELEASE => self.fail(range, self.back_off_until(&range, now)),
+                POSTPONE if range.last_owner().is_some() => refund(range),
+                POSTPONE => {
+                    let state = State::Locked { owner, deadline: now.after(POSTPONEMENT_MS), is_postponed: true };
+                    Range { state, ..refund(range) }
+                }
                 REJECT => self.archive(range, true),
                 RENEW => Range { state: self.lock(owner, now), ..range },
                 _ => Range::finished(range.first, range.last),
@@ -76,7 +86,7 @@ impl SharePartition {
             if self.context.planted.has(PlantedBug::LateAcceptRefused) {
                 return range.owner() == Some(owner);
             }
-            range.is_held_by(owner)
+            range.is_held_by(owner) && !range.is_postponed()
         };
         let (mut previous, mut new_ranges) = (-1, 0);
         for &Acknowledgement { first, last, types } in batches {
@@ -102,7 +112,7 @@ impl SharePartition {
                     return Err(ShareError::InvalidRecordState);
                 }
             }
-            if types.iter().any(|kind| ![GAP, ACCEPT, RELEASE, REJECT, RENEW].contains(kind)) {
+            if types.iter().any(|kind| ![GAP, ACCEPT, RELEASE, REJECT, RENEW, POSTPONE].contains(kind)) {
                 return Err(ShareError::InvalidRequest("an acknowledgement has an unknown type"));
             }
             if !may_renew && types.contains(&RENEW) {
@@ -116,7 +126,7 @@ impl SharePartition {
     }
 
     pub(super) fn lock(&self, owner: Owner, now: Now) -> State {
-        State::Locked { owner, deadline: now.after(self.config.record_lock_duration_ms.into()) }
+        State::Locked { owner, deadline: now.after(self.config.record_lock_duration_ms.into()), is_postponed: false }
     }
 
     /// When the last lock of a member ends, but not before `now`. `None` if the member has nothing to acknowledge.
@@ -151,12 +161,15 @@ impl SharePartition {
         }
         self.next_expiry = next.max(now.after(EXPIRY_INTERVAL_MS));
         let expire = |range: &Range| {
+            if range.is_postponed() {
+                return refund(*range);
+            }
             let not_before = self.back_off_until(range, now);
             self.fail(*range, not_before).with_last_owner(range.owner().unwrap_or(NO_OWNER))
         };
         let changes: Vec<_> = expired.iter().map(expire).collect();
         self.apply(&changes);
-        expired.iter().map(Range::offsets).sum()
+        expired.iter().filter(|range| !range.is_postponed()).map(Range::offsets).sum()
     }
 
     /// Ends all locks of a member without a back-off, and forgets its expired ones.
@@ -171,8 +184,8 @@ impl SharePartition {
         for range in held {
             let change = match attempt {
                 _ if range.last_owner().is_some() => range.with_last_owner(NO_OWNER),
-                Attempt::Counted => self.fail(range, 0),
-                Attempt::Refunded => refund(range),
+                Attempt::Counted if !range.is_postponed() => self.fail(range, 0),
+                Attempt::Counted | Attempt::Refunded => refund(range),
             };
             push(&mut changes, change);
         }
@@ -220,6 +233,7 @@ impl SharePartition {
     }
 }
 
+/// Makes a delivered range available without counting that delivery. A postponement has already lowered the count.
 fn refund(range: Range) -> Range {
-    Range::new(range.first, range.last, State::available(0), range.delivery_count - 1)
+    Range::new(range.first, range.last, State::available(0), range.delivery_count - i16::from(!range.is_postponed()))
 }

@@ -202,6 +202,25 @@ fn only_unsent_responses_cost_no_attempt() {
 }
 
 #[test]
+fn a_postponed_job_lets_others_pass_and_keeps_its_only_attempt() {
+    const POSTPONE: i8 = 100;
+    let (mut queue, a) = Queue::new(2);
+    (queue.config.delivery_count_limit, queue.config.retry_backoff_ms) = (1, 60_000);
+    queue.fetch(a, 1);
+    queue.acknowledge(a, 0, 0, &[POSTPONE]).unwrap();
+    for kind in [POSTPONE, ACCEPT, RELEASE, REJECT] {
+        assert_eq!(queue.acknowledge(a, 0, 0, &[kind]), Err(ShareError::InvalidRecordState));
+    }
+    assert_eq!(queue.drain(a), [1]);
+    queue.sleep(5_000);
+    assert_eq!(queue.fetch(a, 1), [(0, 0, 1)]);
+    queue.acknowledge(a, 0, 0, &[POSTPONE]).unwrap();
+    queue.leader.connection_closed(1, ClosedBy::Client, queue.now);
+    let a = queue.join("a");
+    assert_eq!(queue.fetch(a, 1), [(0, 0, 1)]);
+}
+
+#[test]
 fn dead_letters_are_retried_with_back_off_and_resumed_without_workers() {
     let (mut queue, a) = Queue::new(3);
     queue.fetch(a, 3);

@@ -4,14 +4,58 @@
 
 use std::fmt::Debug;
 use std::pin::Pin;
+use std::time::Duration;
 
 use odradek_client::ConsumedRecord;
-use parking_lot::MutexGuard;
+use parking_lot::{Mutex, MutexGuard};
 use schemars::JsonSchema;
 use serde::Serialize;
+use tokio::task::JoinSet;
+use tokio::time::timeout;
 
 /// Requests to a registry, with a deadline.
 pub type Lookup<T = ()> = Pin<Box<dyn Future<Output = T> + Send>>;
+
+/// How long a caller waits for a lookup that it can do without. A healthy registry responds within milliseconds.
+pub const OPTIONAL_LOOKUP_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// Runs lookups that must not hold their callers up. One late lookup continues in the background and fills its cache.
+/// Until it ends, further lookups are dropped, so a registry that hangs delays only the first callers.
+#[derive(Debug)]
+pub struct OptionalLookups<T = ()> {
+    late: Mutex<JoinSet<T>>,
+}
+
+impl<T> Default for OptionalLookups<T> {
+    fn default() -> Self {
+        Self { late: Mutex::default() }
+    }
+}
+
+impl<T: Send + 'static> OptionalLookups<T> {
+    /// Returns `None` if the lookup takes longer than `wait`, or if an earlier one is still late.
+    pub async fn run(&self, wait: Duration, lookup: Lookup<T>) -> Option<T> {
+        if !self.still_late().is_empty() {
+            return None;
+        }
+        let mut task = JoinSet::new();
+        task.spawn(lookup);
+        if let Ok(ended) = timeout(wait, task.join_next()).await {
+            return ended?.ok();
+        }
+        let mut late = self.still_late();
+        if late.is_empty() {
+            *late = task;
+        }
+        None
+    }
+
+    fn still_late(&self) -> MutexGuard<'_, JoinSet<T>> {
+        let mut late = self.late.lock();
+        late.try_join_next();
+        late
+    }
+}
 
 /// Decodes the records of one topic.
 pub trait Decoder: Debug + Send + Sync {

@@ -251,7 +251,7 @@ impl Masked<'_> {
 
     /// Whether this part names a schema that was not looked up because there is no decoder. A reader that has asked for
     /// the stored bytes misses the schema only if it `needs_fields`.
-    pub(super) fn lacks_lookup(&self, part: RecordPart, needs_fields: bool) -> bool {
+    pub fn lacks_lookup(&self, part: RecordPart, needs_fields: bool) -> bool {
         if self.mask.decoder.is_some() || !(needs_fields || self.mask.expects_decoder) {
             return false;
         }
@@ -261,6 +261,13 @@ impl Masked<'_> {
             || (!bytes.starts_with(b"{\"")
                 && self.headers.iter().any(|header| header.key == part.header())
                 && !json::find(bytes, &[], |_, _| {}))
+    }
+
+    /// Why the key or the value is not decoded, if a later attempt may succeed.
+    pub fn retriable_failure(&self) -> Option<&str> {
+        let mut errors =
+            [&self.key_decoding, &self.value_decoding].into_iter().flatten().filter_map(|one| one.as_ref().err());
+        errors.find(|error| error.is_retriable).map(|error| error.reason.as_str())
     }
 
     /// Number of headers.

@@ -89,6 +89,11 @@ impl Jobs {
         self.jobs.drain(..count.min(self.jobs.len()));
     }
 
+    /// Takes these jobs permanently, and leaves the others.
+    pub fn remove(&mut self, receipts: &[Receipt]) {
+        self.jobs.retain(|job| !receipts.contains(&job.receipt));
+    }
+
     /// Calls `read` with each job and its record, in order, until it fails. Waits for the memory to decompress.
     ///
     /// # Errors

@@ -155,7 +155,11 @@ impl Locks {
         let later = mem::take(&mut self.waiting);
         for one in mem::take(&mut self.sent) {
             let result = match result_of(one.id) {
-                Err(error) if error.code() == Some(ErrorCode::InvalidRecordState) && !one.is_alone => {
+                // Apache Kafka takes a postponement for an invalid request.
+                Err(error)
+                    if matches!(error.code(), Some(ErrorCode::InvalidRecordState | ErrorCode::InvalidRequest))
+                        && !one.is_alone =>
+                {
                     self.waiting.push(Acknowledgement { is_alone: true, ..one });
                     continue;
                 }

@@ -108,5 +108,8 @@ protocol_enum! {
         Reject = 3,
         /// The member needs more time.
         Renew = 4,
+        /// The member cannot attempt the record at present. It is delivered again after a pause, and this delivery does
+        /// not count. Not in Kafka.
+        Postpone = 100,
     }
 }

@@ -93,6 +93,13 @@ impl<K: AccountKey, S> Cache<K, S> {
         Some(entry)
     }
 
+    /// Keeps a known schema in use without a lookup until at least this time.
+    pub(crate) fn prolong(&mut self, key: &K, expires: Instant) {
+        if let Some((_, entry)) = self.entries.get_mut(key).filter(|(_, entry)| entry.schema.is_ok()) {
+            entry.expires = entry.expires.max(expires);
+        }
+    }
+
     pub(crate) fn insert(&mut self, key: K, entry: Entry<S>, max_bytes: usize) {
         self.remove(&key);
         self.uses += 1;

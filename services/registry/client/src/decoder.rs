@@ -5,14 +5,16 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use odradek_admin::records::{DecodeError, Decoded, DecodedRecord, Decoder, Lookup, TopicMask, WriterSchema};
+use odradek_admin::records::{
+    DecodeError, Decoded, DecodedRecord, Decoder, Lookup, OPTIONAL_LOOKUP_TIMEOUT, TopicMask, WriterSchema,
+};
 use odradek_admin::redrive::source_topic;
 use odradek_client::ConsumedRecord;
 use odradek_model::TopicName;
 use odradek_records::{RecordPart, SchemaId};
 use odradek_registry_formats::{Budget, Format, Notation, Schema};
 use parking_lot::Mutex;
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout};
 
 use crate::cache::{Entry, Key};
 use crate::connection::Registry;
@@ -23,6 +25,8 @@ use crate::loader::{Loader, SMALL_RECORD_STEPS, check_unambiguous, in_time};
 /// How long a schema is used without a request. An id keeps its meaning, but permissions change, and a registry for
 /// development starts empty.
 const SCHEMA_LIFETIME: Duration = Duration::from_mins(5);
+/// How much longer a known schema is used if its lookup is late. A reader then waits for a second in each minute.
+const LATE_LIFETIME: Duration = Duration::from_mins(1);
 /// How long a failure is remembered. A reader then spends at most half of its time on a registry that hangs.
 const FAILURE_LIFETIME: Duration = Duration::from_secs(10);
 /// Failed lookups for the keys, or the values, of a reader in [`FAILURE_LIFETIME`]. Other binary formats, such as a time
@@ -88,6 +92,35 @@ impl TopicDecoder {
         }
         self.loader
             .convert(|budget| Ok(Some(schema.decode_as(Notation::Standard, &payload, budget)?.to_string().into())))
+    }
+
+    /// As [`Decoder::load_schemas`], where `queue` can make the requests wait for their turn. If the schemas are known and
+    /// only have to be confirmed, the lookup returns after [`OPTIONAL_LOOKUP_TIMEOUT`] at the latest.
+    pub fn load_schemas_through(
+        &self,
+        record: &ConsumedRecord<'_>,
+        queue: impl FnOnce(Lookup) -> Lookup,
+    ) -> Option<Lookup> {
+        let keys = self.frames(record).into_iter().flatten().map(|(key, _)| key);
+        let received = record.received;
+        let keys: Vec<Key> = keys.filter(|key| self.needs_lookup(key, received)).collect();
+        let (decoder, wanted) = (!keys.is_empty()).then(|| (self.clone(), keys.clone()))?;
+        let lookup = queue(Box::pin(async move {
+            for key in wanted {
+                // An earlier lookup may have loaded the schema, or found the registry down.
+                if decoder.needs_lookup(&key, received) {
+                    decoder.look_up(key).await;
+                }
+            }
+        }));
+        let loader = self.loader.clone();
+        if !keys.iter().all(|key| loader.cache().get(key).is_some_and(|entry| entry.schema.is_ok())) {
+            return Some(lookup);
+        }
+        Some(Box::pin(async move {
+            // The lookup outlives a reader that waits for less than the timeout, or the next reader would begin again.
+            _ = tokio::spawn(confirm(loader, keys, lookup)).await;
+        }))
     }
 
     fn frames<'a>(&self, record: &ConsumedRecord<'a>) -> [Option<(Key, Frame<'a>)>; 2] {
@@ -182,12 +215,13 @@ impl TopicDecoder {
             .get(key)
             .filter(|entry| !entry.was_rejected_before(received))
             .map(|entry| (entry.schema.clone(), entry.expires));
-        let evicted = || Error::Unavailable("too many schemas are in use at the same time".to_owned());
+        let missing =
+            || Error::Unavailable("the lookup is late, or too many schemas are in use at the same time".to_owned());
         match cached {
             // The cause may have been repaired since then.
             Some((Err(error), expires)) if expires <= Instant::now() => Err(self.pause(key).unwrap_or(error)),
             Some((schema, _)) => schema,
-            None => Err(self.pause(key).unwrap_or_else(evicted)),
+            None => Err(self.pause(key).unwrap_or_else(missing)),
         }
     }
 
@@ -206,20 +240,18 @@ impl TopicDecoder {
     }
 }
 
+/// Runs the lookup of known schemas. If it is late, it continues in the background, and the schemas stay in use.
+async fn confirm(loader: Loader, keys: Vec<Key>, lookup: Lookup) {
+    if timeout(OPTIONAL_LOOKUP_TIMEOUT, tokio::spawn(lookup)).await.is_err() {
+        for key in &keys {
+            loader.cache().prolong(key, Instant::now() + LATE_LIFETIME);
+        }
+    }
+}
+
 impl Decoder for TopicDecoder {
     fn load_schemas(&self, record: &ConsumedRecord<'_>) -> Option<Lookup> {
-        let keys = self.frames(record).into_iter().flatten().map(|(key, _)| key);
-        let received = record.received;
-        let keys: Vec<Key> = keys.filter(|key| self.needs_lookup(key, received)).collect();
-        let decoder = (!keys.is_empty()).then(|| self.clone())?;
-        Some(Box::pin(async move {
-            for key in keys {
-                // An earlier lookup may have loaded the schema, or found the registry down.
-                if decoder.needs_lookup(&key, received) {
-                    decoder.look_up(key).await;
-                }
-            }
-        }))
+        self.load_schemas_through(record, |lookup| lookup)
     }
 
     fn decode(&self, record: &ConsumedRecord<'_>) -> DecodedRecord<'_> {

@@ -116,6 +116,11 @@ impl Resolver {
         self.results().get(&key).filter(|entry| entry.expires > Instant::now()).map(|entry| entry.schema.clone())
     }
 
+    /// The schema that the last lookup has found, however long ago that was.
+    pub fn known(&self, registry: &Registry, selector: &Arc<Selector>) -> Option<Arc<ResolvedSchema>> {
+        self.results().get(&(registry.caller.clone(), Arc::clone(selector)))?.schema.clone().ok()
+    }
+
     /// Finds or registers a schema with the account of `registry`, within 15 s.
     ///
     /// # Errors

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use odradek_admin::records::{DecodedRecord, Decoder, Lookup, TopicMask};
+use odradek_admin::records::{DecodedRecord, Decoder, Lookup, OPTIONAL_LOOKUP_TIMEOUT, OptionalLookups, TopicMask};
 use odradek_client::ConsumedRecord;
 use odradek_model::TopicName;
 use odradek_registry_client::{Loader, Registry, ResolvedSchema, Resolver, Selector, TopicDecoder};
@@ -64,12 +64,16 @@ impl LookupQueue {
     }
 }
 
+/// A part of an account: the lookups of writers whose schema is already known.
+type Confirmations = OptionalLookups<Option<Result<Arc<ResolvedSchema>, odradek_registry_client::Error>>>;
+
 /// Converts keys and values with the credentials of one request.
 #[derive(Clone, Debug)]
 pub(crate) struct Converter {
     schemas: Arc<Schemas>,
     queue: LookupQueue,
     registry: Result<Registry, ApiError>,
+    confirmations: Arc<Confirmations>,
 }
 
 impl Converter {
@@ -77,7 +81,7 @@ impl Converter {
     pub(crate) fn new(call: &Call) -> Self {
         let schemas = call.proxy.part::<Schemas>();
         let queue = LookupQueue { own: call.account.part(), all: Arc::clone(&schemas.lookups) };
-        Self { schemas, queue, registry: call.registry() }
+        Self { schemas, queue, registry: call.registry(), confirmations: call.account.part() }
     }
 
     pub(super) fn decoder(&self, topic: &TopicName) -> Result<QueuedDecoder, ApiError> {
@@ -90,14 +94,21 @@ impl Converter {
         TopicMask::default().with_decoder(self.decoder(topic).ok().map(|decoder| Arc::new(decoder) as Arc<dyn Decoder>))
     }
 
-    /// Finds or registers the schema of a writer.
+    /// Finds or registers the schema of a writer. A known schema stays in use while the registry does not respond.
     pub(crate) async fn resolve(&self, selector: &Arc<Selector>) -> Result<Arc<ResolvedSchema>, ApiError> {
         let registry = self.registry.as_ref().map_err(Clone::clone)?;
         let mut result = self.schemas.resolver.cached(registry, selector);
         if result.is_none() {
+            let known = self.schemas.resolver.known(registry, selector);
             let (schemas, registry, selector) = (Arc::clone(&self.schemas), registry.clone(), Arc::clone(selector));
             let lookup = Box::pin(async move { schemas.resolver.resolve(&registry, &selector).await });
-            result = timeout(RESOLVE_TIMEOUT, self.queue.clone().run(lookup)).await.ok().flatten();
+            let queued = Box::pin(self.queue.clone().run(lookup));
+            result = match known {
+                Some(known) => {
+                    self.confirmations.run(OPTIONAL_LOOKUP_TIMEOUT, queued).await.flatten().or(Some(Ok(known)))
+                }
+                None => timeout(RESOLVE_TIMEOUT, queued).await.ok().flatten(),
+            };
         }
         let result = result.ok_or_else(|| ApiError::unavailable("too many requests wait for the schema registry"))?;
         Ok(result?)
@@ -113,8 +124,10 @@ pub(super) struct QueuedDecoder {
 
 impl Decoder for QueuedDecoder {
     fn load_schemas(&self, record: &ConsumedRecord<'_>) -> Option<Lookup> {
-        let (lookup, queue) = (self.topic.load_schemas(record)?, self.queue.clone());
-        Some(Box::pin(async move { queue.run(lookup).await.unwrap_or_default() }))
+        self.topic.load_schemas_through(record, |lookup| {
+            let queue = self.queue.clone();
+            Box::pin(async move { queue.run(lookup).await.unwrap_or_default() })
+        })
     }
 
     fn decode(&self, record: &ConsumedRecord<'_>) -> DecodedRecord<'_> {

@@ -3,20 +3,22 @@
 //!
 //! Jobs are claimed only once the response is complete and charged to the account's memory budget. If an error or a
 //! disconnect happens before that, the next caller gets the jobs within the same delivery attempt.
+//!
+//! A job whose schema cannot be looked up at present is postponed, and the caller gets the jobs behind it.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use axum::http::StatusCode;
-use futures::future::join_all;
 use odradek_admin::records::{Lookup, Record, TopicMask};
-use odradek_client::{Demand, Error, Jobs, Reservation, Subject};
+use odradek_client::{Demand, Error, Jobs, Receipt, Reservation, Subject};
 use odradek_model::TopicName;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, timeout};
 
 use super::receipt::QueueReceipt;
-use super::table;
+use super::table::{self, Queue};
 use crate::call::{Call, Outcome, respond_counted};
 use crate::error::{ApiError, JSON};
 use crate::formats::{Converter, Output};
@@ -77,6 +79,35 @@ pub(super) async fn handle(call: Call) -> Outcome {
     Permission::ReadTopic(topic.clone()).require(&call.caller).await?;
     let _poll = call.account.try_acquire(Budget::Polls, 1)?;
     let queue = table::open(&call, &topic)?;
+    let deadline = Instant::now() + demand.wait;
+    let mut failure = None;
+    loop {
+        let jobs =
+            take_jobs(&call, &queue, Demand { wait: deadline.saturating_duration_since(Instant::now()), ..demand })
+                .await?;
+        if jobs.as_slice().is_empty() {
+            break;
+        }
+        let (mut jobs, converted) = convert(&call, &queue, &topic, jobs).await?;
+        let postponed = queue.schemas.postpone(&queue.consumer, &mut jobs, &converted.undecoded).await;
+        let Some(reason) = converted.failure.filter(|_| converted.count == 0) else {
+            return respond(&call, jobs, converted.body, converted.count);
+        };
+        postponed.map_err(|error| ApiError::unavailable(format!("{reason}; {error}")))?;
+        failure = Some(reason);
+        if Instant::now() >= deadline {
+            break;
+        }
+    }
+    match failure {
+        Some(reason) => Err(ApiError::unavailable(format!(
+            "{reason}; the jobs that need this schema keep their attempts, so try again"
+        ))),
+        None => call.reply(&ReceivedJobs { records: Vec::new() }),
+    }
+}
+
+async fn take_jobs(call: &Call, queue: &Queue, demand: Demand) -> Result<Jobs, ApiError> {
     // The callers of an account share the consumer, and the token of a later one may expire during this wait.
     let ended = async {
         while timeout(CREDENTIAL_INTERVAL, call.caller.ended()).await.is_err() && !call.caller.has_ended() {
@@ -94,27 +125,38 @@ pub(super) async fn handle(call: Call) -> Outcome {
         },
         () = ended => Jobs::default(),
     };
-    let Some(first) = jobs.as_slice().first().map(|job| job.receipt) else {
-        return call.reply(&ReceivedJobs { records: Vec::new() });
-    };
-    let mask = Converter::new(&call).mask(&topic);
-    let mut conversion = Conversion { jobs, mask, replica: call.proxy.replicas.own, queue: queue.id, lookups: None };
+    Ok(jobs)
+}
+
+async fn convert(
+    call: &Call,
+    queue: &Arc<Queue>,
+    topic: &TopicName,
+    jobs: Jobs,
+) -> Result<(Jobs, Converted), ApiError> {
+    let mask = Converter::new(call).mask(topic);
+    let mut conversion =
+        Conversion { jobs, mask, replica: call.proxy.replicas.own, queue: Arc::clone(queue), lookups: None };
     // At most twice: the second conversion starts no lookup.
-    let (body, count) = loop {
+    loop {
         let batch_bytes = conversion.jobs.batch_bytes();
         let work = move |reservation: &Reservation| (conversion.run(reservation), conversion);
         let converted;
         (converted, conversion) = call.account.compute_on_batch(&call.proxy.memory, batch_bytes, work).await?;
         let lookups = conversion.lookups.replace(Vec::new()).unwrap_or_default();
         if lookups.is_empty() {
-            break converted?;
+            return Ok((conversion.jobs, converted?));
         }
         drop(converted);
-        join_all(lookups).await;
-    };
-    if count == 0 {
+        queue.schemas.load(&conversion.jobs, lookups).await;
+    }
+}
+
+/// `body` contains the first `count` jobs.
+fn respond(call: &Call, jobs: Jobs, body: Vec<u8>, count: usize) -> Outcome {
+    if let Some(first) = jobs.as_slice().first().map(|job| job.receipt).filter(|_| count == 0) {
         // Other jobs pass it until its lock expires.
-        conversion.jobs.claim(1);
+        jobs.claim(1);
         let message = format!(
             "the job at offset {} of partition {} is too large for the proxy, and has used an attempt; repeat the request for other jobs",
             first.offset, first.partition
@@ -122,7 +164,7 @@ pub(super) async fn handle(call: Call) -> Outcome {
         return Err(ApiError::new(422, message));
     }
     let permit = call.account.try_acquire(Budget::Responses, body.len())?;
-    conversion.jobs.claim(count);
+    jobs.claim(count);
     call.proxy.metrics.records_read.inc_by(count as u64);
     Ok(respond_counted(StatusCode::OK, JSON, body, permit))
 }
@@ -148,18 +190,30 @@ struct Conversion {
     jobs: Jobs,
     mask: TopicMask,
     replica: ReplicaId,
-    queue: u64,
+    queue: Arc<Queue>,
     /// The schemas that the first run has missed. `None` before it.
     lookups: Option<Vec<Lookup>>,
 }
 
+struct Converted {
+    /// The JSON of [`ReceivedJobs`] with the first jobs that are not in `undecoded`.
+    body: Vec<u8>,
+    /// The number of jobs in `body`.
+    count: usize,
+    /// The jobs that can be decoded only later.
+    undecoded: Vec<Receipt>,
+    /// The reason for the first of them.
+    failure: Option<String>,
+}
+
 impl Conversion {
-    /// Returns the JSON of [`ReceivedJobs`] with the first jobs, and their number.
-    fn run(&mut self, reservation: &Reservation) -> Result<(Vec<u8>, usize), ApiError> {
+    fn run(&mut self, reservation: &Reservation) -> Result<Converted, ApiError> {
+        let (mut undecoded, mut failure) = (Vec::new(), None);
         let (is_first, begun) = (self.lookups.is_none(), Instant::now());
         let lookups = self.lookups.get_or_insert_default();
         let (mut body, mut count, mut is_full) = (br#"{"records":["#.to_vec(), 0, false);
         self.jobs.for_each_within(reservation, |job, record| {
+            let record = self.queue.schemas.backdate(job, record);
             if is_first {
                 lookups.extend(self.mask.load_schemas(&record));
             }
@@ -167,9 +221,17 @@ impl Conversion {
             if is_full || !lookups.is_empty() {
                 return Ok::<_, ApiError>(());
             }
+            let record = self.mask.apply(record);
+            if let Some(reason) = record.retriable_failure() {
+                undecoded.push(job.receipt);
+                failure.get_or_insert_with(|| reason.to_owned());
+                return Ok(());
+            }
+            let decoded = Record::new(job.partition(), &record, usize::MAX);
+            drop(record);
             let received = ReceivedJob {
-                record: Record::new(job.partition(), &self.mask.apply(record), usize::MAX),
-                receipt: QueueReceipt { replica: self.replica, queue: self.queue, job: job.receipt }.to_string(),
+                record: decoded,
+                receipt: QueueReceipt { replica: self.replica, queue: self.queue.id, job: job.receipt }.to_string(),
                 delivery_count: job.delivery_count,
                 lock_ms: job.lock_time().as_millis() as u32,
             };
@@ -185,6 +247,6 @@ impl Conversion {
             Ok(())
         })?;
         body.extend(b"]}");
-        Ok((body, count))
+        Ok(Converted { body, count, undecoded, failure })
     }
 }

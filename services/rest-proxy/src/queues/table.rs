@@ -7,6 +7,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
+use odradek_admin::queue::JobSchemas;
 use odradek_client::{RetainBatches, ShareConsumer, ShareOptions};
 use odradek_model::TopicName;
 use odradek_service::Permit;
@@ -28,6 +29,7 @@ pub(super) struct Queue {
     group: String,
     topic: TopicName,
     pub(super) consumer: ShareConsumer,
+    pub(super) schemas: JobSchemas,
     _permit: Permit,
 }
 
@@ -72,6 +74,7 @@ pub(super) fn open(call: &Call, topic: &TopicName) -> Result<Arc<Queue>, ApiErro
         group: group.to_owned(),
         topic: topic.clone(),
         consumer: ShareConsumer::new(call.caller.config(), options),
+        schemas: JobSchemas::default(),
         _permit: permit,
     });
     queues.push(Arc::clone(&queue));

@@ -15,6 +15,7 @@ use super::orders::TOPICS;
 use super::programs::{Programs, RECOVERY_TIMEOUT};
 use super::relay::Relay;
 use super::round::Round;
+use super::writers;
 
 /// The request is repeated after this time.
 const METADATA_TIMEOUT: Duration = Duration::from_secs(5);
@@ -25,7 +26,6 @@ pub(super) enum Fault {
     BrokerHangs,
     PasswordChanges,
     RegistryDies,
-    /// Only in the long form, because readers need many seconds to notice it.
     RegistryHangs,
     ConnectionResets,
 }
@@ -34,7 +34,7 @@ pub(super) enum Fault {
 /// while all processes stay up, because a restart would end the sessions by itself.
 pub(super) fn each_once(random: &mut Random) -> Vec<Vec<Fault>> {
     let mut rounds = vec![Vec::new(), vec![Fault::PasswordChanges, Fault::ConnectionResets]];
-    let mut outages = [Fault::RegistryDies, Fault::BrokerDies, Fault::BrokerHangs];
+    let mut outages = [Fault::RegistryDies, Fault::RegistryHangs, Fault::BrokerDies, Fault::BrokerHangs];
     outages.sort_by_cached_key(|_| random.next_u64());
     rounds.extend(outages.map(|fault| vec![fault]));
     rounds
@@ -97,6 +97,9 @@ pub(super) fn hold_and_heal(
             Ok(())
         })
     });
+    if !round.changes_leaders && (faults.contains(&Fault::RegistryDies) || faults.contains(&Fault::RegistryHangs)) {
+        check_known_schemas(round);
+    }
     sleep(Duration::from_millis(random.between(1500, 3000)));
     for relay in &*relays {
         relay.set_resets(false);
@@ -114,6 +117,18 @@ pub(super) fn hold_and_heal(
     // The brokers promise nothing if the next round kills the last in-sync replica.
     brokers.wait_until_in_sync(RECOVERY_TIMEOUT)?;
     effects
+}
+
+/// While the registry still fails, the proxy must deliver and write the records whose schemas it knows.
+fn check_known_schemas(round: &Round<'_>) {
+    let delivered = eventually(RECOVERY_TIMEOUT, || {
+        ensure!(round.has_known_job.load(Ordering::Relaxed), "the job waits behind those with a new schema");
+        Ok(())
+    });
+    if let Err(error) = delivered {
+        round.report("known schema stopped", "reader DirectQueue", format!("{error:#}"));
+    }
+    writers::write_with_known_schemas(round);
 }
 
 /// The leader of a topic's partition, according to the broker `asked`.

@@ -86,7 +86,7 @@ impl Topic {
     }
 
     /// The first field of an order, whose name reveals the schema that has decoded it.
-    fn name_field(&self, version: u32) -> String {
+    pub(super) fn name_field(&self, version: u32) -> String {
         format!("name{version}{}", self.name)
     }
 

@@ -26,6 +26,9 @@ const APPLICATION: &str = "shop";
 pub(super) const INTRUDER: &str = "intruder";
 /// A topic that never gets a record.
 pub(super) const EMPTY_TOPIC: &str = "empty";
+/// Further queues on the first topic. Their workers lose no response, so only a broker's failure repeats a job.
+pub(super) const DIRECT_QUEUE: &str = "direct";
+pub(super) const COMMAND_QUEUE: &str = "command";
 const SETTINGS: &[(&str, &str)] = &[
     ("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer"),
     ("super.users", "User:ANONYMOUS;User:admin"),
@@ -60,14 +63,23 @@ pub(super) struct Endpoints {
 impl Endpoints {
     /// Runs the command line with JSON as its output. Returns the standard output and the standard error of a success.
     pub(super) fn command(&self, arguments: &[&str]) -> Result<(String, String)> {
+        let (output, outcome) = self.try_command(arguments)?;
+        Ok((output, outcome?))
+    }
+
+    /// As [`Self::command`], but also returns the standard output of a failure.
+    pub(super) fn try_command(&self, arguments: &[&str]) -> Result<(String, Result<String>)> {
         let (output, errors) = (NamedTempFile::new()?, NamedTempFile::new()?);
         let mut command = Command::new(program("odradek", "ODRADEK_BIN")?);
         command.args(arguments).args(["--output", "json", "--command-config", &self.command_config]);
         command.stdin(Stdio::null()).stdout(output.reopen()?).stderr(errors.reopen()?);
-        let status = Process::spawn("odradek", command, errors.path())?.wait(TIMEOUT)?;
+        let status = Process::spawn("odradek", command, errors.path())?.wait(TIMEOUT);
         let errors = read_to_string(errors.path())?;
-        ensure!(status.success(), "{status}: {}", errors.trim());
-        Ok((read_to_string(output.path())?, errors))
+        let outcome = status.and_then(|status| {
+            ensure!(status.success(), "{status}: {}", errors.trim());
+            Ok(errors)
+        });
+        Ok((read_to_string(output.path())?, outcome))
     }
 }
 
@@ -153,9 +165,13 @@ fn start_brokers() -> Result<BrokerProcesses> {
     }
     odradek(open, &format!("topic create {EMPTY_TOPIC} --partitions 1 --replicas 3"), "")?;
     for topic in TOPICS {
-        // A worker releases a job until it can be decoded. The jobs of a lost response return when their locks expire.
+        // The jobs of a lost response return when their locks expire.
         let options = "--partitions 1 --replicas 3 --attempts 1000 --lock 5s --dead-letter-topic=";
         odradek(open, &format!("queue create {} {options}", topic.name), "")?;
+    }
+    for queue in [DIRECT_QUEUE, COMMAND_QUEUE] {
+        let options = "--attempts 1000 --lock 1m --dead-letter-topic=";
+        odradek(open, &format!("queue create {queue} --topic {} {options}", TOPICS[0].name), "")?;
     }
     brokers.wait_until_in_sync(RECOVERY_TIMEOUT)?;
     Ok(brokers)

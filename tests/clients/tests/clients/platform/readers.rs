@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 
 use super::history::{Batch, Origin, Reading};
 use super::orders::{FILTER, TOPICS, Topic, UNKNOWN_ID};
-use super::programs::Endpoints;
+use super::programs::{COMMAND_QUEUE, DIRECT_QUEUE, Endpoints};
 use super::round::{Caller, Round, Task, WrongResponse, call, failure, number};
 
 /// A stream that stays silent for this long is opened again, so that it does not hold up the other topics.
@@ -24,6 +24,8 @@ enum Way {
     V2Partition,
     V2Instance,
     Queue,
+    DirectQueue,
+    CommandQueue,
     Page,
     EventStream,
     CommandLine,
@@ -34,11 +36,13 @@ enum Way {
 pub(super) fn all() -> Vec<Caller> {
     let caller = |way: Way, has_filter: bool| {
         let name = format!("reader {way:?}{}", if has_filter { " with a filter" } else { "" });
+        let topics = if matches!(way, Way::DirectQueue | Way::CommandQueue) { &TOPICS[..1] } else { TOPICS };
         let readers =
-            TOPICS.iter().map(|topic| Reader { way, topic, has_filter, position: 0, state: State::default() });
+            topics.iter().map(|topic| Reader { way, topic, has_filter, position: 0, state: State::default() });
         Caller::new(name, readers)
     };
     let mut all = Vec::from([Way::Python, Way::V2Partition, Way::V2Instance, Way::Queue].map(|way| caller(way, false)));
+    all.extend([caller(Way::DirectQueue, false), caller(Way::CommandQueue, false)]);
     for way in [Way::Page, Way::EventStream, Way::CommandLine, Way::ConsoleSearch, Way::ConsoleTail] {
         all.extend([caller(way, false), caller(way, true)]);
     }
@@ -77,8 +81,12 @@ impl Task for Reader {
             return Ok(());
         }
         let mut batch = Batch { passed: from..from, ..Batch::default() };
-        let mut outcome = self.read(round.endpoints, end, &mut batch);
-        if from == 0 && outcome.as_ref().is_err_and(|error| format!("{error:#}").contains(&UNKNOWN_ID.to_string())) {
+        let mut outcome = self.read(round, end, &mut batch);
+        let is_worker = matches!(self.way, Way::Queue | Way::DirectQueue | Way::CommandQueue);
+        if from == 0
+            && !is_worker
+            && outcome.as_ref().is_err_and(|error| format!("{error:#}").contains(&UNKNOWN_ID.to_string()))
+        {
             // Some ways report a record by failing until the caller seeks past it.
             batch = Batch { passed: 0..1, values: Vec::new(), reported: BTreeSet::from([0]) };
             outcome = Ok(());
@@ -108,7 +116,8 @@ impl Task for Reader {
 
 impl Reader {
     /// Fills `batch`, which counts even if the read fails later. The offsets before `end` exist.
-    fn read(&mut self, endpoints: &Endpoints, end: usize, batch: &mut Batch) -> Result<()> {
+    fn read(&mut self, round: &Round<'_>, end: usize, batch: &mut Batch) -> Result<()> {
+        let endpoints = round.endpoints;
         let (topic, from) = (self.topic.name, self.position);
         let filter = if self.has_filter { format!("&filter={}", FILTER.replace('>', "%3E")) } else { String::new() };
         let path = |resource: &str| format!("/api/v1/topics/{topic}/{resource}?from={from}{filter}");
@@ -124,7 +133,16 @@ impl Reader {
                 add_in_order(batch, &get(&api, &path)?)
             }
             Way::V2Instance => self.poll_instance(&endpoints.proxy, batch),
-            Way::Queue => self.work(&endpoints.proxy, batch),
+            Way::Queue => self.work(round, &endpoints.proxy, topic, batch),
+            Way::DirectQueue => self.work(round, &endpoints.direct_proxy, DIRECT_QUEUE, batch),
+            Way::CommandQueue => {
+                let arguments = ["consume", topic, "--queue", COMMAND_QUEUE, "--exit-at-end", "--max-messages=20"];
+                let (output, outcome) = endpoints.try_command(&arguments)?;
+                for line in output.lines() {
+                    self.do_job(round, &serde_json::from_str(line)?, batch)?;
+                }
+                outcome.map(drop)
+            }
             Way::Page => {
                 let page = get(&endpoints.proxy, &format!("{}&waitMs=1000", path("partitions/0/records")))?;
                 for range in page["skipped"].as_array().into_iter().flatten() {
@@ -169,23 +187,36 @@ impl Reader {
     }
 
     /// Jobs arrive in any order, so they pass no offsets. A lost job stops the position instead.
-    fn work(&mut self, api: &ProxyApi, batch: &mut Batch) -> Result<()> {
-        let request = format!("POST /api/v1/queues/{}", self.topic.name);
+    fn work(&mut self, round: &Round<'_>, api: &ProxyApi, queue: &str, batch: &mut Batch) -> Result<()> {
+        let request = format!("POST /api/v1/queues/{queue}");
         let body = json!({"topic": self.topic.name, "max": 100, "waitMs": 500});
         let jobs = call(api, &format!("{request}/receive"), &body, &[])?;
-        let (mut accept, mut release) = (Vec::new(), Vec::new());
+        let mut accept = Vec::new();
         for job in jobs["records"].as_array().context("no list of jobs")? {
-            let offset = add(batch, job)?;
-            if offset > 0 && batch.reported.contains(&offset) {
-                release.push(&job["receipt"]);
-            } else {
-                accept.push(&job["receipt"]);
-                self.state.done_jobs.extend((offset >= self.position).then_some(offset));
-            }
+            self.do_job(round, job, batch)?;
+            accept.push(&job["receipt"]);
         }
-        if !(accept.is_empty() && release.is_empty()) {
+        if !accept.is_empty() {
             // 410: the lock is gone, and the job is delivered again.
-            call(api, &format!("{request}/acknowledge"), &json!({"accept": accept, "release": release}), &[410])?;
+            call(api, &format!("{request}/acknowledge"), &json!({"accept": accept}), &[410])?;
+        }
+        Ok(())
+    }
+
+    /// A worker cannot go back, so it must get each order decoded, and with all its attempts.
+    fn do_job(&mut self, round: &Round<'_>, job: &Value, batch: &mut Batch) -> Result<()> {
+        let (offset, caller) = (add(batch, job)?, format!("reader {:?}", self.way));
+        self.state.done_jobs.extend((offset >= self.position).then_some(offset));
+        let has_version = |version| job["value"].to_string().contains(&self.topic.name_field(version));
+        if offset > 0 && batch.reported.contains(&offset) {
+            round.report("job not decoded", &caller, job.to_string());
+        }
+        let may_repeat = round.changes_leaders || matches!(self.way, Way::Queue);
+        if has_version(round.number) && job["deliveryCount"] != 1 && !may_repeat {
+            round.report("attempt lost", &caller, job.to_string());
+        }
+        if has_version(round.number - 1) && matches!(self.way, Way::DirectQueue) {
+            round.has_known_job.store(true, Ordering::Relaxed);
         }
         Ok(())
     }

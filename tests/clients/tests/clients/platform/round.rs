@@ -27,6 +27,8 @@ pub(super) struct Round<'a> {
     pub(super) history: &'a Mutex<History>,
     /// Whether a reader has returned an order as not decoded.
     pub(super) has_undecoded: AtomicBool,
+    /// Whether the direct worker has got a job with the previous round's schema, which lies behind jobs with the new one.
+    pub(super) has_known_job: AtomicBool,
     /// When the faults ended.
     pub(super) healed: OnceLock<Instant>,
     /// When the last writer ended.
@@ -41,7 +43,16 @@ impl<'a> Round<'a> {
         history: &'a Mutex<History>,
     ) -> Self {
         let (healed, written) = (OnceLock::new(), OnceLock::new());
-        Self { number, changes_leaders, endpoints, history, has_undecoded: AtomicBool::new(false), healed, written }
+        Self {
+            number,
+            changes_leaders,
+            endpoints,
+            history,
+            has_undecoded: AtomicBool::new(false),
+            has_known_job: AtomicBool::new(false),
+            healed,
+            written,
+        }
     }
 
     pub(super) fn origin(&self, caller: &str) -> Origin {

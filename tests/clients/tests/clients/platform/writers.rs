@@ -93,6 +93,19 @@ fn write(way: Way, endpoints: &Endpoints, order: &Order) -> Result<usize> {
     number(&response, "offset")
 }
 
+/// Writes with the previous round's schemas while the registry fails. The proxy knows them, so it must not make these
+/// writers wait behind the lookups of the new ones.
+pub(super) fn write_with_known_schemas(round: &Round<'_>) {
+    for (topic, way) in TOPICS.iter().zip([Way::OwnApi, Way::V2, Way::V3]) {
+        let caller = format!("writer {way:?}");
+        let order = round.history.lock().new_order(round.origin(&caller), topic, round.number - 1, None);
+        match write(way, round.endpoints, &order) {
+            Ok(offset) => round.history.lock().acknowledge(&order, offset),
+            Err(error) => round.report("known schema stopped", &caller, format!("{error:#}")),
+        }
+    }
+}
+
 /// Needs neither the registry nor a relay.
 fn write_bytes(endpoints: &Endpoints, topic: &Topic, bytes: &[u8]) -> Result<usize> {
     let api = endpoints.direct_proxy.with_type("application/octet-stream");

@@ -385,7 +385,7 @@ impl Acknowledgement {
         let is_dead = match self.verdict {
             AcknowledgeType::Accept | AcknowledgeType::Gap => false,
             AcknowledgeType::Reject => true,
-            AcknowledgeType::Release | AcknowledgeType::Renew => return None,
+            AcknowledgeType::Release | AcknowledgeType::Renew | AcknowledgeType::Postpone => return None,
         };
         let Lock { delivery, leader_epoch, .. } = self.lock?;
         Some(Ending { delivery, broker: self.read.process.broker, leader_epoch, is_dead })
