@@ -18,13 +18,13 @@ spec:
     metricType: AverageValue
     metadata:
       serverAddress: http://prometheus-operated.monitoring.svc:9090
-      # Locked jobs count too, so that busy workers are not stopped. Two brokers can report a group while its coordinator
-      # changes, hence the maximum. Replace the namespace with that of your Cluster.
+      # Locked jobs count too, so that busy workers are not stopped. Each broker reports only the partitions whose state
+      # it coordinates, hence the sum. Replace the namespace with that of your Cluster.
       query: |
-        sum(max by (topic) (
+        sum(
           odradek_share_waiting_records{namespace="kafka",odradek_cluster="demo",group="mailers"}
           + odradek_share_locked_records{namespace="kafka",odradek_cluster="demo",group="mailers"}
-        ))
+        )
       # Jobs for each worker. A single job starts the first worker.
       threshold: "10"
       # Otherwise a missing signal would count as an empty queue, and stop all workers.

@@ -206,7 +206,9 @@ impl CoordinatorMachine for GroupCoordinator {
                 self.start_modern_groups();
                 self.delete_offsets_of_missing_topics(&*metadata);
             } else if let Some(names) = changed_topics {
-                self.extend_share_groups(&names.iter().filter_map(|name| Some(metadata.topic(name)?.0)).collect());
+                self.extend_share_groups(
+                    &names.iter().map(Arc::as_ref).filter(|name| metadata.topic(name).is_some()).collect(),
+                );
             }
         }
         self.take_effects()

@@ -155,7 +155,10 @@ impl GroupCoordinator {
 
     fn collect_expired(&mut self, id: &Arc<str>, batch: &mut Tombstones) {
         let Some(group) = self.groups.get(id) else { return };
-        if matches!(group, Group::Share(group) if Share::has_external_state(group.latest())) {
+        if let Group::Share(group) = group
+            && (Share::has_external_state(group.latest())
+                || self.metadata.as_deref().is_some_and(|metadata| group.awaits_topic(metadata)))
+        {
             return self.with_group::<Share>(id, |this, group| group.compare_table_with_topics(&this.context(id)));
         }
         if self.collect_expired_offsets(id, group, batch) && group.state().is_empty() {

@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use odradek_coordinator::{JournalRecord, RequestToken};
-use odradek_model::{MonotonicTime, Timestamp, TopicId};
+use odradek_model::{MonotonicTime, Timestamp};
 use tracing::{debug, info};
 
 use super::journal_change::JournalChange;
@@ -174,12 +174,12 @@ impl GroupCoordinator {
     }
 
     /// Gives share groups the new partitions of these topics. A group without members gets no heartbeat that would notice them.
-    pub(super) fn extend_share_groups(&mut self, topics: &BTreeSet<TopicId>) {
+    pub(super) fn extend_share_groups(&mut self, topics: &BTreeSet<&str>) {
         if topics.is_empty() {
             return;
         }
         let affected = self.groups.values().filter_map(|group| match group {
-            Group::Share(group) if group.has_state_of_any(topics) => Some(Arc::clone(&group.id)),
+            Group::Share(group) if group.uses_any(topics) => Some(Arc::clone(&group.id)),
             _ => None,
         });
         for id in affected.collect::<BTreeSet<_>>() {

@@ -126,7 +126,9 @@ fn write_table(writer: &mut RecordWriter, table: &Table) {
             .topics
             .iter()
             .map(|(id, topic)| (id, topic, topic.partitions.iter().filter(is_listed).collect::<Vec<_>>()));
-        let topics: Vec<_> = topics.filter(|(.., entries)| !entries.is_empty()).collect();
+        let topics: Vec<_> = topics
+            .filter(|(_, topic, entries)| !entries.is_empty() || (topic.is_deleted && list == Step::Initialized))
+            .collect();
         write_list(writer, &topics, |writer, (id, topic, entries)| {
             writer.raw(id.0.as_bytes());
             writer.compact_text(&topic.name);
@@ -176,7 +178,12 @@ fn read_table(reader: &mut RecordReader<'_>) -> Read<Arc<Table>> {
             let tagged = read_tag(reader, ENTRIES_TAG, |reader| Ok((reader.i32()?, read_list(reader, read_entry)?)))?;
             let (initial_size, entries) =
                 tagged.unwrap_or_else(|| (0, indexes.into_iter().map(|index| (index, 0, StartAt::Earliest)).collect()));
-            let topic = topics.entry(id).or_insert(Topic { name, initial_size, partitions: BTreeMap::new() });
+            let topic = topics.entry(id).or_insert(Topic {
+                name,
+                initial_size,
+                partitions: BTreeMap::new(),
+                is_deleted: entries.is_empty(),
+            });
             for (index, epoch, start) in entries {
                 let step = if matches!(list, Step::Initializing(_)) { Step::Initializing(start) } else { list };
                 topic.partitions.insert(index, Entry { epoch, step });

@@ -185,7 +185,15 @@ impl Draft<'_, '_> {
         }
         let new_topic = |id: &TopicId| {
             let name = metadata.topic_name(*id)?;
-            Some((*id, Topic { name: name.into(), initial_size: metadata.topic(name)?.1, partitions: BTreeMap::new() }))
+            Some((
+                *id,
+                Topic {
+                    name: name.into(),
+                    initial_size: metadata.topic(name)?.1,
+                    partitions: BTreeMap::new(),
+                    is_deleted: false,
+                },
+            ))
         };
         let new_topics: Option<Vec<_>> =
             ids.iter().filter(|id| !table.topics.contains_key(id)).map(new_topic).collect();
@@ -245,6 +253,7 @@ impl Draft<'_, '_> {
     pub(super) fn delete_state(&mut self, is_deleted: impl Fn(&TopicId) -> bool) -> Result<(), Refusal> {
         self.check_changeable()?;
         self.change_table(|topics| {
+            topics.retain(|id, topic| !(topic.is_deleted && is_deleted(id)));
             let entries =
                 topics.iter_mut().filter(|(id, _)| is_deleted(id)).flat_map(|(_, topic)| topic.partitions.values_mut());
             for entry in entries.filter(|entry| entry.step != Step::Deleting) {

@@ -5,7 +5,8 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use odradek_model::{MonotonicTime, TopicId};
+use odradek_coordinator::ClusterMetadata;
+use odradek_model::MonotonicTime;
 use odradek_share_state::{ShareKey, StartAt, StateError};
 use tracing::warn;
 
@@ -79,19 +80,23 @@ impl ModernGroup<Share> {
         self.memory.is_table_stale = true;
     }
 
-    /// Whether the table contains one of these topics.
-    pub(crate) fn has_state_of_any(&self, topics: &BTreeSet<TopicId>) -> bool {
-        self.latest().table().topics.keys().any(|id| topics.contains(id))
+    /// Whether the table contains a topic with one of these names, which may be a deleted one.
+    pub(crate) fn uses_any(&self, names: &BTreeSet<&str>) -> bool {
+        self.latest().table().topics.values().any(|topic| names.contains(&*topic.name))
     }
 
-    /// Lets the next batch remove deleted topics from the table, and add new partitions.
+    /// Whether the group must not expire, because a deleted topic of it exists again or may do so later. Only a group that
+    /// was set up as a queue, with its own start position, waits indefinitely. The number of such groups is limited.
+    pub(crate) fn awaits_topic(&self, metadata: &dyn ClusterMetadata) -> bool {
+        let is_set_up = metadata.group_config(&self.id, "share.auto.offset.reset").is_some();
+        self.latest().table().topics.values().any(|topic| is_set_up || metadata.topic(&topic.name).is_some())
+    }
+
+    /// Lets the next batch remove the partitions of deleted topics from the table, and add new partitions.
     pub(crate) fn compare_table_with_topics(&mut self, context: &Context<'_>) {
-        let differs = self
-            .latest()
-            .table()
-            .topics
-            .iter()
-            .any(|(id, topic)| context.metadata.topic(&topic.name) != Some((*id, topic.partitions.len() as i32)));
+        let differs = self.latest().table().topics.iter().any(|(id, topic)| {
+            context.metadata.topic(&topic.name) != (!topic.is_deleted).then_some((*id, topic.partitions.len() as i32))
+        });
         self.memory.is_table_stale |= differs;
     }
 }
@@ -102,7 +107,11 @@ impl Draft<'_, '_> {
         let group = self.group.clone();
         let mut topics = group.table().topics.clone();
         // The share coordinators remove the state of deleted topics themselves.
-        topics.retain(|id, _| self.context.metadata.topic_name(*id).is_some());
+        for (_, topic) in topics.iter_mut().filter(|(id, _)| self.context.metadata.topic_name(**id).is_none()) {
+            topic.is_deleted = std::mem::take(&mut topic.partitions).values().all(|entry| entry.step != Step::Deleting);
+        }
+        let deleted: Vec<_> =
+            topics.values().filter(|topic| topic.is_deleted).map(|topic| Arc::clone(&topic.name)).collect();
         let mut has_new_partitions = false;
         for (StateCall { key: ShareKey { partition, .. }, state_epoch, .. }, result) in
             std::mem::take(&mut self.memory.results)
@@ -128,6 +137,7 @@ impl Draft<'_, '_> {
         }
         // A subscription adds all partitions that exist. So these are newer than the subscription, and so are their records.
         let added = self.add_topics(group.index().topic_names.keys().map(Arc::as_ref), StartAt::Earliest);
+        let added = added.and_then(|()| self.add_topics(deleted.iter().map(Arc::as_ref), StartAt::Earliest));
         let added = added.and_then(|()| self.add_new_partitions());
         let limit = added.err().and_then(|refusal| refusal.message);
         if let Some(limit) = limit.as_ref().filter(|_| self.memory.exceeded_limit.is_none()) {

@@ -2,7 +2,7 @@
 //! A share group's table of partitions. It lists the partitions for which the group has state, and the changes to that
 //! state that are still pending.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use odradek_model::{TopicId, TopicIdPartition};
@@ -11,6 +11,8 @@ use odradek_share_state::{StartAt, StateEpoch};
 /// The most partitions for which one group has state. Each change copies and stores the whole table: 210 KB and the names of
 /// the topics.
 pub const MAX_SHARE_PARTITIONS: usize = 10_000;
+/// Deleted topics whose names a group remembers, in 100 KB. A queue usually has one topic, but some use a new one each day.
+const MAX_DELETED_TOPICS: usize = 100;
 /// A name of up to 249 bytes, and the first node of the partitions in two versions of the table.
 pub(super) const BYTES_PER_TOPIC: usize = 1_024;
 /// An entry in two versions of the table, and its call.
@@ -44,6 +46,8 @@ pub(super) struct Topic {
     /// The number of partitions when the group first used the topic. Later ones start at their first record.
     pub(super) initial_size: i32,
     pub(super) partitions: BTreeMap<i32, Entry>,
+    /// A deleted topic stays in the table without partitions, so that the group continues in a new topic of that name.
+    pub(super) is_deleted: bool,
 }
 
 pub(super) type Topics = BTreeMap<TopicId, Topic>;
@@ -61,7 +65,14 @@ pub(crate) struct Table {
 
 impl Table {
     pub(super) fn new(mut topics: Topics) -> Arc<Self> {
-        topics.retain(|_, topic| !topic.partitions.is_empty());
+        let with_state = topics.values().filter(|topic| !topic.partitions.is_empty());
+        let mut names: BTreeSet<_> = with_state.map(|topic| Arc::clone(&topic.name)).collect();
+        let max_names = names.len() + MAX_DELETED_TOPICS;
+        topics.retain(|_, topic| {
+            topic.is_deleted &= topic.partitions.is_empty();
+            !topic.partitions.is_empty()
+                || (topic.is_deleted && names.len() < max_names && names.insert(Arc::clone(&topic.name)))
+        });
         let steps = || topics.values().flat_map(|topic| topic.partitions.values()).map(|entry| entry.step);
         Arc::new(Self {
             size: steps().count(),

@@ -2,8 +2,10 @@
 //! The samples for autoscalers get a signal from real brokers. The test of the dashboards runs this with its Prometheus.
 
 use anyhow::{Context, Result, ensure};
+use odradek_harness::{eventually, program};
 use serde_json::Value;
 
+use crate::PATIENCE;
 use crate::brokers::{CLUSTER, NAMESPACE};
 use crate::prometheus::Prometheus;
 use crate::sources::{self, elements, text};
@@ -33,9 +35,29 @@ pub(crate) fn expect_signal(prometheus: &Prometheus) -> Result<()> {
     let labels = format!("odradek_cluster={}", metric["selector"]["matchLabels"]["odradek_cluster"]);
     let query = text(&rule["metricsQuery"]).replace("<<.Series>>", text(&rule["seriesQuery"]));
     prometheus.expect_data(&format!("{} > 0", query.replace("<<.LabelMatchers>>", &labels)))?;
-    // The queue `shipping` has jobs and no workers.
-    let workers = sample("queue-workers")?;
-    let jobs = text(&workers["spec"]["triggers"][0]["metadata"]["query"]);
-    prometheus.expect_data(&format!("{} > 0", jobs.replace("demo", CLUSTER).replace("mailers", "shipping").trim()))?;
     prometheus.expect_data(&format!("{} > 0", text(&keda["spec"]["triggers"][0]["metadata"]["query"])))
+}
+
+/// Fails unless the sample for workers finds exactly the jobs of a queue that several brokers report. No worker ever joins
+/// the queue, and its topic is deleted and created again.
+pub(crate) fn expect_true_number_of_jobs(prometheus: &Prometheus, bootstrap: &str) -> Result<()> {
+    let odradek = |line: &str| {
+        let arguments: Vec<_> = line.split(' ').chain(["--bootstrap-server", bootstrap]).collect();
+        sources::run(program("odradek", "ODRADEK_BIN")?, &arguments).map(drop)
+    };
+    let query = text(&sample("queue-workers")?["spec"]["triggers"][0]["metadata"]["query"]).replace("demo", CLUSTER);
+    let write_and_count = |jobs: u8| {
+        (0..jobs).try_for_each(|partition| odradek(&format!("produce mailers --value job --partition {partition}")))?;
+        eventually(PATIENCE, || {
+            let found: Vec<_> = prometheus.query(&query)?.iter().map(|sample| sample.value).collect();
+            ensure!(found == [f64::from(jobs)], "{jobs} jobs wait, but the sample finds {found:?}");
+            Ok(())
+        })
+    };
+    odradek("queue create mailers --partitions 12")?;
+    write_and_count(12)?;
+    prometheus.expect_data(r#"count(odradek_share_waiting_records{group="mailers"}) > 1"#)?;
+    odradek("topic delete mailers --yes")?;
+    odradek("topic create mailers --partitions 5")?;
+    write_and_count(5)
 }

@@ -88,6 +88,7 @@ fn our_dashboards_and_those_of_strimzi_show_three_brokers() -> Result<()> {
         Ok(())
     })?;
     eventually(PATIENCE, || autoscaling::expect_signal(&prometheus))?;
+    autoscaling::expect_true_number_of_jobs(&prometheus, &brokers.bootstrap())?;
     prometheus.check_rules()?;
     series::compare_brokers_with_the_page(&brokers::http_addresses(&brokers)?)
 }

@@ -307,6 +307,23 @@ fn a_group_without_members_gets_state_for_added_partitions() {
 }
 
 #[test]
+fn a_group_without_members_continues_in_a_topic_that_is_created_again() {
+    for (failovers, deletes_offsets) in [(0, false), (2, false), (2, true)] {
+        let mut world = World::new();
+        world.ask(reset(&[3, 4]));
+        if deletes_offsets {
+            world.send(delete_offsets());
+        }
+        world.set_topics(&[]);
+        (0..failovers).for_each(|_| world.fail_over());
+        world.set_topics(&[("t", "2:3")]);
+        world.settle();
+        assert_eq!(world.starts("2"), if deletes_offsets { vec![] } else { vec![0; 3] });
+        assert_eq!((world.ask(delete()), world.groups.groups().count()), (None, 0));
+    }
+}
+
+#[test]
 fn a_partition_that_is_added_during_a_deletion_gets_no_state() {
     let mut world = World::new();
     world.ask(reset(&[3, 4]));
