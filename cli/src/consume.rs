@@ -20,7 +20,7 @@ use tokio::time::{Instant, MissedTickBehavior, interval_at, sleep, timeout};
 
 use crate::connection::ClusterOptions;
 use crate::connection::registry::RegistryAddress;
-use crate::next_steps::suggest_name;
+use crate::next_steps::{note_new_queue, suggest_name};
 use crate::output::{self, ClosedOutput, Output, UsageError, check_output};
 use odradek_admin::position;
 
@@ -174,6 +174,7 @@ pub(crate) async fn run(arguments: Arguments) -> anyhow::Result<ExitCode> {
     };
     if let Some(group) = arguments.queue {
         let Arguments { topic, acknowledge: acknowledgement, max_messages: left, exit_at_end, .. } = arguments;
+        note_new_queue(&mut client, &group, &topic).await;
         let worker = Worker {
             group,
             topic,

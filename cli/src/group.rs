@@ -283,6 +283,9 @@ async fn delete(client: &mut Client, output: Output, groups: &[String], yes: boo
         group::delete(client, group).await?;
         if output == Output::Text {
             output::print(&format!("deleted group {}\n", escaped(group)))?;
+            if group_settings(client, group).await.is_ok_and(|settings| odradek_admin::queue::has_settings(&settings)) {
+                output::print(&format!("its settings stay; `odradek queue delete {}` removes them\n", escaped(group)))?;
+            }
         }
     }
     if output == Output::Json {

@@ -3,15 +3,19 @@
 use std::time::Duration;
 
 use anyhow::anyhow;
-use odradek_admin::{explain, group, topic};
+use odradek_admin::settings::group_settings;
+use odradek_admin::{explain, group, queue, topic};
 use odradek_client::{Client, Error, Subject};
+use odradek_model::TopicName;
 use odradek_wire::ErrorCode;
 use tokio::time::timeout;
 
-use crate::output::escaped;
+use crate::output::{self, escaped};
 
 /// How long a suggestion may delay an error. Metadata for 100,000 partitions takes about 0.1 s.
 const SUGGESTION_TIMEOUT: Duration = Duration::from_secs(2);
+/// How long the requests for a warning may take. The first request about a group also waits for its coordinator to load.
+pub(crate) const WARNING_TIMEOUT: Duration = Duration::from_secs(10);
 /// The longest name with a suggestion, that of a topic. A comparison takes quadratic time.
 const MAX_NAME_BYTES: usize = 249;
 
@@ -47,6 +51,29 @@ async fn suggestion(client: &mut Client, error: &anyhow::Error) -> Option<anyhow
         _ => None,
     }?;
     Some(anyhow!("{subject} does not exist; did you mean {similar}?"))
+}
+
+/// Warns if a worker is about to create a queue for which no settings are prepared, as it does after a typing error.
+pub(crate) async fn note_new_queue(client: &mut Client, name: &str, topic: &TopicName) {
+    let warning = async {
+        client.topics(Some(std::slice::from_ref(topic))).await.ok()?;
+        if client.describe_group(name).await.ok()?.is_some()
+            || group_settings(client, name).await.is_ok_and(|settings| queue::has_settings(&settings))
+        {
+            return None;
+        }
+        let groups = timeout(SUGGESTION_TIMEOUT, group::list(client)).await.ok().and_then(Result::ok);
+        let queues = groups.into_iter().flatten().filter(|group| group.group_type.eq_ignore_ascii_case("share"));
+        let similar = most_similar(name, queues.map(|group| group.name));
+        Some(format!(
+            "odradek: queue {name} does not exist{}, so this worker creates it. By default it starts at the end of \
+             topic {topic} and keeps no dead letters; `odradek queue delete {name}` removes it",
+            similar.map(|similar| format!(" (did you mean {similar}?)")).unwrap_or_default()
+        ))
+    };
+    if let Ok(Some(warning)) = timeout(WARNING_TIMEOUT, Box::pin(warning)).await {
+        output::note(&warning);
+    }
 }
 
 /// Allows one typing error for each three characters, and at most three.

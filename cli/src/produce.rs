@@ -9,16 +9,19 @@ use std::process::ExitCode;
 use anyhow::{Context as _, anyhow, bail};
 use bytes::{Bytes, BytesMut};
 use clap::{Args, ValueEnum};
+use odradek_admin::queue;
+use odradek_admin::settings::{topic_settings, value_of};
 use odradek_admin::topic::{self, NewTopic};
 use odradek_assembly::signals::StopSignals;
-use odradek_client::{Acks, NewRecord, TopicWriter, WrittenRange};
+use odradek_client::{Acks, Client, NewRecord, TopicWriter, WrittenRange};
 use odradek_model::TopicName;
 use odradek_records::Compression;
 use serde_json::json;
 use tokio::sync::mpsc;
+use tokio::time::timeout;
 
 use crate::connection::ClusterOptions;
-use crate::next_steps::suggest_name;
+use crate::next_steps::{WARNING_TIMEOUT, suggest_name};
 use crate::output::{self, Output, count};
 use encoding::{Encoders, SchemaOptions};
 use odradek_admin::position::now_ms;
@@ -233,7 +236,33 @@ pub(crate) async fn run(arguments: Arguments) -> anyhow::Result<ExitCode> {
             output::print_json(&json!({"topic": topic.as_str(), "records": records, "partitions": partitions}))?;
         }
     }
+    let warnings = async {
+        arguments.schemas.note_unused_subjects(&arguments.cluster, topic, &format.encoders).await;
+        if arguments.delay.is_some_and(|ms| ms > 0) {
+            note_ignored_delay(&mut client, topic).await;
+        }
+    };
+    tokio::select! {
+        _ = timeout(WARNING_TIMEOUT, Box::pin(warnings)) => {}
+        _ = stop.requested() => {}
+    }
     Ok(ExitCode::SUCCESS)
+}
+
+/// Warns about the settings that make `--delay` ineffective, as far as the account may read them.
+async fn note_ignored_delay(client: &mut Client, topic: &TopicName) {
+    let settings = topic_settings(client, topic).await.unwrap_or_default();
+    if value_of(&settings, "message.timestamp.type") == Some("LogAppendTime") {
+        output::note(&format!(
+            "odradek: --delay has no effect, because topic {topic} has message.timestamp.type=LogAppendTime"
+        ));
+    }
+    for name in queue::ignoring_delays(client, topic).await.unwrap_or_default() {
+        output::note(&format!(
+            "odradek: queue {name} ignores --delay and delivers the jobs at once; \
+             `odradek group alter {name} --set share.delay.by.timestamp=true` changes that"
+        ));
+    }
 }
 
 /// Writes all lines until the end of the input. Lines that are available together are written together, and a single

@@ -2,6 +2,7 @@
 //! `odradek queue`: administers queues, and posts their jobs to a URL (docs/guides/queues.md).
 mod backoff;
 mod create;
+mod delete;
 mod peek;
 mod purge;
 mod push;
@@ -22,7 +23,7 @@ use odradek_model::TopicName;
 
 use crate::connection::{ClusterOptions, Files, system_tls};
 use crate::group::redrive;
-use crate::next_steps::suggest_name;
+use crate::next_steps::{note_new_queue, suggest_name};
 use crate::output::{self, Output, UsageError};
 use push::{State, Worker};
 use target::Target;
@@ -91,6 +92,10 @@ enum Command {
     /// Every group that reads these topics receives the copies. Dead letters from a topic that the queue does not read
     /// are not sent. The dead letters stay in their topic; the group QUEUE.redrive stores the position for the next run.
     Redrive(redrive::Arguments),
+    /// Delete a queue that has no running workers, with its settings and the position of its redrives.
+    ///
+    /// The topics for the jobs and the dead letters stay, because other clients may use them.
+    Delete(delete::Arguments),
     /// Post each job of a queue to a URL.
     ///
     /// The request body is the value of the record. A 2xx status accepts the job, and any other result releases it;
@@ -133,6 +138,7 @@ pub(crate) async fn run(Arguments { command, cluster, output }: Arguments) -> Re
         Command::Peek(arguments) => Box::pin(peek::run(client, &cluster, output, arguments)).await,
         Command::Purge(arguments) => Box::pin(purge::run(client, output, arguments)).await,
         Command::Redrive(arguments) => Box::pin(redrive::run(client, &cluster, output, arguments)).await,
+        Command::Delete(arguments) => Box::pin(delete::run(client, output, arguments)).await,
         Command::Push(_) => unreachable!("the worker has run above"),
     };
     suggest_name(client, outcome.map(|()| ExitCode::SUCCESS)).await
@@ -141,7 +147,10 @@ pub(crate) async fn run(Arguments { command, cluster, output }: Arguments) -> Re
 async fn run_push(push: Push, cluster: &ClusterOptions) -> Result<ExitCode> {
     let Push { group, topic, url, concurrency, timeout, headers } = push;
     let headers = read_headers(&headers)?;
-    cluster.connect().await?.topics(Some(std::slice::from_ref(&topic))).await?;
+    let mut client = cluster.connect().await?;
+    client.topics(Some(std::slice::from_ref(&topic))).await?;
+    note_new_queue(&mut client, &group, &topic).await;
+    drop(client);
     let mut stop = StopSignals::listen()?;
     output::note(&format!("odradek queue push is ready: group {}, topic {topic}", output::escaped(&group)));
     // Without TLS, the error status of a proxy would look like the target's, and would use up the attempts of every job.

@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 //! `odradek schema`: lists, describes, registers, checks and deletes the schemas of any registry with Confluent's API.
 mod file;
+mod reasons;
 
 use std::fmt::Write as _;
 use std::process::ExitCode;
@@ -15,6 +16,7 @@ use crate::connection::ClusterOptions;
 use crate::connection::registry::RegistryAddress;
 use crate::output::{self, Output, count, joined, or_dash};
 use file::SchemaFile;
+use reasons::{Reasons, explain_refusal};
 
 const EXAMPLES: &str = "\
 Examples:
@@ -93,8 +95,10 @@ pub(crate) async fn run(arguments: Arguments) -> Result<ExitCode> {
             output::print_result(output, &registry.describe(&subject, version).await?, describe)?;
         }
         Command::Register(schema) => {
-            let registered =
-                registry.register(&schema.subject, &schema.read(&registry).await?, schema.normalize).await?;
+            let registered = registry
+                .register(&schema.subject, &schema.read(&registry).await?, schema.normalize)
+                .await
+                .map_err(|error| explain_refusal(error, &schema.file.to_string_lossy(), &schema.subject))?;
             output::print_result(output, &registered, |SubjectVersion { subject, version, id, .. }| {
                 format!("{} is version {version} of {subject}, with id {id}\n", schema.file.display())
             })?;
@@ -143,10 +147,9 @@ async fn check(registry: &Registry, schema: &SchemaFile, output: Output) -> Resu
         (true, true) => format!("{file} is valid, and would be the first version of {subject}\n"),
         (false, true) => format!("{file} is compatible with {subject}\n"),
         (_, false) => {
-            // One message repeats the whole old schema.
-            let reasons = messages.iter().filter(|message| !message.starts_with("{oldSchema:"));
-            reasons
-                .fold(format!("{file} is not compatible with {subject}\n"), |text, reason| text + "  " + reason + "\n")
+            let reasons = Reasons::parse(messages.iter().map(String::as_str));
+            let headline = reasons.headline(&file.to_string(), subject) + "\n";
+            reasons.sentences.iter().fold(headline, |text, reason| text + "  " + reason + "\n")
         }
     })?;
     Ok(if compatible { ExitCode::SUCCESS } else { ExitCode::FAILURE })

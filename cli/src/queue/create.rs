@@ -7,7 +7,7 @@ use odradek_admin::queue::{self, CreatedQueue, NewQueue};
 use odradek_client::Client;
 use odradek_model::TopicName;
 
-use crate::output::{self, Output, escaped};
+use crate::output::{self, Output, UsageError, escaped};
 use crate::{duration, settings};
 
 const EXAMPLES: &str = "\
@@ -29,13 +29,14 @@ pub(super) struct Arguments {
     /// The topic for failed jobs, by default dlq.TOPIC. With an empty name, the queue skips failed jobs.
     #[arg(long, value_name = "TOPIC")]
     dead_letter_topic: Option<String>,
-    /// How often a job is delivered before it is dead (share.delivery.count.limit); by default 5.
+    /// How often a job is delivered before it is dead (share.delivery.count.limit): 1 to 1000, by default 5.
     #[arg(long, value_name = "N")]
     attempts: Option<u32>,
     /// How long a worker may hold a job (share.record.lock.duration.ms); by default 30s.
     #[arg(long, value_name = "DURATION", value_parser = duration::parse_ms)]
     lock: Option<i64>,
-    /// The pause after the first failed attempt, which then doubles (share.retry.backoff.ms); by default none.
+    /// The pause after the first failed attempt, which then doubles (share.retry.backoff.ms); by default none. Unless
+    /// share.retry.backoff.max.ms is set, it grows to 10 minutes or to eight times this value, whichever is longer.
     #[arg(long, value_name = "DURATION", value_parser = duration::parse_ms)]
     backoff: Option<i64>,
     /// Another group setting; may be repeated.
@@ -58,8 +59,13 @@ pub(super) async fn run(client: &mut Client, output: Output, arguments: Argument
         ("share.record.lock.duration.ms", lock.map(|ms| ms.to_string())),
         ("share.retry.backoff.ms", backoff.map(|ms| ms.to_string())),
     ];
-    let mut settings: BTreeMap<_, _> = set.into_iter().collect();
-    settings.extend(options.into_iter().filter_map(|(setting, value)| Some((setting.to_owned(), value?))));
+    let mut settings = BTreeMap::new();
+    let options = options.into_iter().filter_map(|(setting, value)| Some((setting.to_owned(), value?)));
+    for (setting, value) in set.into_iter().chain(options) {
+        if let Some(other) = settings.insert(setting.clone(), value.clone()).filter(|other| *other != value) {
+            return Err(UsageError(format!("the options set {setting} to both {other:?} and {value:?}")).into());
+        }
+    }
     let created = queue::create(client, &NewQueue { name, topic, partitions, replicas, settings }).await?;
     output::print_result(output, &created, text)
 }

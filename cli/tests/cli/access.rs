@@ -136,3 +136,28 @@ fn the_brokers_allow_what_the_acls_are_shown_to_allow() {
 fn a_cluster_without_an_authorizer_says_so() {
     assert!(Dev::start(&[]).error(&["acl", "list"]).contains("no authorizer"));
 }
+
+#[test]
+fn a_queue_is_created_only_with_all_permissions_and_then_works_without_warnings() {
+    let dev = secured_cluster();
+    let (admin, alice) = (Account::new(&dev, "admin", "secret"), Account::new(&dev, "alice", "word"));
+    admin.ok("user create alice", "word");
+    let allow = |acl: &str| admin.ok(&format!("acl create --principal User:alice --operation {acl}"), "");
+    allow("read,alter-configs,delete --group q");
+    allow("read,delete --group q.redrive");
+    allow("create,write --topic q");
+    allow("create,read --topic dlq.q");
+    for (reason, acl) in [("Read permission", "read --topic q"), ("ACLs do not allow", "write --topic dlq.q")] {
+        crate::assert_has(&alice.error("queue create q", "", 1), reason);
+        assert!(!admin.ok("topic list", "").contains('q'));
+        allow(acl);
+    }
+    alice.ok("queue create q", "");
+    alice.ok("produce q", "a\nb");
+    alice.ok("consume q --queue q -n2 --acknowledge reject", "");
+    odradek_harness::wait_until("the dead letters", || alice.json("queue describe q")["deadLetters"] == 2);
+    for command in ["queue peek q --dead", "queue redrive q --yes", "queue peek q --dead"] {
+        assert_eq!(alice.json(command)["missing"], json!([]));
+    }
+    assert_eq!(alice.json("queue delete q --yes")["warnings"], json!([]));
+}

@@ -91,6 +91,13 @@ impl Dev {
         String::from_utf8(output.stdout).unwrap()
     }
 
+    /// Runs a command, expects success and returns its standard error.
+    fn warnings(&self, arguments: &[&str]) -> String {
+        let output = self.run_with(arguments, b"");
+        assert!(output.status.success(), "{arguments:?}: {output:?}");
+        String::from_utf8(output.stderr).unwrap()
+    }
+
     /// Like [`Self::ok`], with JSON output.
     fn json(&self, arguments: &[&str]) -> Value {
         serde_json::from_str(&self.ok(&[arguments, &["--output", "json"]].concat())).unwrap()
@@ -222,6 +229,7 @@ fn every_command_has_examples_and_completions() {
         &["queue", "describe"],
         &["queue", "peek"],
         &["queue", "purge"],
+        &["queue", "delete"],
         &["queue", "redrive"],
         &["transaction"],
         &["transaction", "list"],

@@ -156,6 +156,8 @@ async fn all_views_show_the_jobs_by_state() {
     for change in [&["reset", "--to=end"][..], &["delete"], &["delete-offsets", "--topic=t"]] {
         assert_has(&dev.error(&[&["group"], change, &["q", "--yes"]].concat()), "group q is in use");
     }
+    assert_has(&dev.error(&["queue", "delete", "q", "--yes"]), "group q is in use");
+    assert_has(&dev.ok(&["group", "settings", "q"]), "dlq.t");
     worker.close().await;
     await_jobs(&dev, [7, 0, 2, 1]);
 }

@@ -471,3 +471,31 @@ fn an_import_copies_aliases_and_the_versions_that_they_hide() {
         assert_eq!(found["schema"], schema, "{subject}");
     }
 }
+
+#[test]
+fn plain_values_and_incompatible_schemas_are_explained() {
+    let dev = Dev::with_orders();
+    wait_until("the hint", || dev.warnings(&words("produce t --value {}")).contains("--value-schema latest"));
+    for command in ["check", "register"] {
+        let output = dev.run_with(&["schema", command, "t-value", "/dev/stdin", "--type=avro"], br#""int""#);
+        let text = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
+        assert_has(&text, "t-value (version 1, compatibility BACKWARD)");
+        assert!(text.contains("does not match") && !text.contains('{'), "{text}");
+    }
+}
+
+#[test]
+fn a_worker_that_ends_without_its_registry_costs_no_job_its_only_attempt() {
+    let dev = Dev::with_orders();
+    dev.ok(&words("queue create t --attempts 1"));
+    let worker = |registry: &str| {
+        dev.command(&words("consume t --queue t -n1")).env("ODRADEK_SCHEMA_REGISTRY_URL", registry).spawn().unwrap()
+    };
+    assert_has(&String::from_utf8_lossy(&worker("").wait_with_output().unwrap().stderr), "--raw");
+    let mut waiting = worker(&start_gateway("503 Service Unavailable"));
+    let note = BufReader::new(waiting.stderr.take().unwrap()).lines().next().unwrap().unwrap();
+    crate::signal(&waiting, rustix::process::Signal::INT);
+    assert!(waiting.wait_with_output().unwrap().stdout.is_empty());
+    assert_has(&note, "keep their attempts");
+    assert_eq!(dev.ok(&words("consume t --queue t -n2")), format!("{SMALL}\n{LARGE}\n"));
+}

@@ -1,14 +1,16 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Creates, lists, describes, inspects and purges queues. A queue is a share group together with its topics and its dead
+//! Creates, lists, describes, inspects, purges and deletes queues. A queue is a share group together with its topics and its dead
 //! letter topic, and is named after the group (docs/guides/queues.md).
 
 mod creation;
+mod deletion;
 mod peek;
 mod schemas;
 
 use std::collections::BTreeSet;
 
 use odradek_client::Client;
+use odradek_model::TopicName;
 use serde::Serialize;
 
 use crate::error::Error;
@@ -16,8 +18,9 @@ use crate::group::{self, DescribedGroup};
 use crate::overview::{Jobs, REDRIVE_SUFFIX, Survey};
 use crate::redrive::Backlog;
 use crate::reset::{self, ResetPlan, ResetRequest, Selection, Target};
-use crate::settings::dead_letter_topic;
+use crate::settings::{dead_letter_topic, group_settings, value_of};
 pub use creation::{CreatedQueue, NewQueue, create};
+pub use deletion::{Deletion, has_settings};
 pub use peek::{PeekRequest, Peeked, PeekedJob, peek_dead_letters, peek_jobs};
 pub use schemas::JobSchemas;
 
@@ -47,7 +50,10 @@ pub struct ListedQueue {
 /// Fails if no broker returns the cluster's metadata. Other requests that fail only leave the result incomplete.
 pub async fn list(client: &mut Client) -> Result<QueueList, Error> {
     let list = Survey::new(client).groups("", None).await?;
-    let queues = list.groups.into_iter().filter(|group| group.is_queue() && !group.name.ends_with(REDRIVE_SUFFIX));
+    let names: BTreeSet<_> = list.groups.iter().map(|group| group.name.clone()).collect();
+    // A worker can create a queue whose name only resembles that of a position.
+    let is_position = |name: &str| name.strip_suffix(REDRIVE_SUFFIX).is_some_and(|queue| names.contains(queue));
+    let queues = list.groups.into_iter().filter(|group| group.is_queue() && !is_position(&group.name));
     let queues = queues.map(|group| ListedQueue {
         name: group.name,
         topics: group.partitions.into_iter().map(|partition| partition.topic).collect(),
@@ -56,6 +62,23 @@ pub async fn list(client: &mut Client) -> Result<QueueList, Error> {
         queue: group.queue,
     });
     Ok(QueueList { queues: queues.collect(), missing: list.missing })
+}
+
+/// The queues that read a topic and deliver its delayed jobs at once, as far as the account may read their settings.
+///
+/// # Errors
+/// Fails if no broker returns the cluster's metadata.
+pub async fn ignoring_delays(client: &mut Client, topic: &TopicName) -> Result<Vec<String>, Error> {
+    let (list, mut names) = (Survey::new(client).groups("", Some(topic.as_str())).await?, Vec::new());
+    for group in list.groups {
+        if group.is_queue()
+            && let Ok(settings) = group_settings(client, &group.name).await
+            && value_of(&settings, "share.delay.by.timestamp") != Some("true")
+        {
+            names.push(group.name);
+        }
+    }
+    Ok(names)
 }
 
 /// A share group with its dead letters.

@@ -36,6 +36,7 @@ use crate::position::now_ms;
 use crate::records::{Cursor, Filter, RecordId, TopicMask, Verdict};
 pub use backlog::{Backlog, source_topic};
 pub(crate) use backlog::{HEADER_PREFIX, letter_header};
+pub(crate) use sent::SENT_LETTERS_SUFFIX;
 
 /// After a crash, the letters of about this time are copied again.
 const STORE_INTERVAL: Duration = Duration::from_secs(1);
@@ -166,7 +167,7 @@ impl Redrive {
             topics: targets.iter().map(|target| target.topic.to_string()).collect(),
             changed: !request.dry_run,
             remaining: backlog.ranges.offsets(),
-            missing: backlog.sent.missing().into_iter().collect(),
+            missing: backlog.missing().into_iter().collect(),
             ..Progress::default()
         };
         Ok(Self {

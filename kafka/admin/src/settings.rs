@@ -84,8 +84,12 @@ pub async fn group_settings(client: &mut Client, group: &str) -> Result<Vec<Sett
 
 /// The dead letter topic that the settings of a group name (KIP-1191).
 pub fn dead_letter_topic(settings: &[Setting]) -> Option<&str> {
-    let setting = settings.iter().find(|setting| setting.name == "errors.deadletterqueue.topic.name")?;
-    setting.value.as_deref().map(str::trim).filter(|name| !name.is_empty())
+    value_of(settings, "errors.deadletterqueue.topic.name").filter(|name| !name.is_empty())
+}
+
+/// The value of the setting with this name.
+pub fn value_of<'a>(settings: &'a [Setting], name: &str) -> Option<&'a str> {
+    settings.iter().find(|setting| setting.name == name)?.value.as_deref().map(str::trim)
 }
 
 /// All settings of a running broker: the changed ones first, then by name. Needs DescribeConfigs on the cluster.

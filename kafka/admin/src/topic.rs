@@ -198,16 +198,22 @@ pub async fn create(client: &mut Client, topic: &NewTopic, dry_run: bool) -> Res
 /// # Errors
 /// Fails if the account may not describe the topic, or if the topic is missing and [`create`] fails.
 pub async fn create_if_missing(client: &mut Client, topic: &NewTopic) -> Result<bool, Error> {
-    match client.topics(Some(&[check_name(&topic.name)?])).await {
-        Ok(_) => return Ok(false),
-        Err(error) if error.code() == Some(ErrorCode::UnknownTopicOrPartition) => {}
-        // Kafka reports this for a topic that another client has just created.
-        Err(error) if error.code() == Some(ErrorCode::LeaderNotAvailable) => return Ok(false),
-        Err(error) => return Err(error.into()),
+    if exists(client, &topic.name).await? {
+        return Ok(false);
     }
     match create(client, topic, false).await {
         Err(error) if error.code() == Some(ErrorCode::TopicAlreadyExists) => Ok(false),
         outcome => outcome.map(|created| created.created),
+    }
+}
+
+pub(crate) async fn exists(client: &mut Client, name: &str) -> Result<bool, Error> {
+    match client.topics(Some(&[check_name(name)?])).await {
+        Ok(_) => Ok(true),
+        Err(error) if error.code() == Some(ErrorCode::UnknownTopicOrPartition) => Ok(false),
+        // Kafka reports this for a topic that another client has just created.
+        Err(error) if error.code() == Some(ErrorCode::LeaderNotAvailable) => Ok(true),
+        Err(error) => Err(error.into()),
     }
 }
 

@@ -18,8 +18,8 @@ use bytes::Bytes;
 use odradek_client_metrics::SubscriptionError;
 use odradek_model::{
     Account, BrokerId, CORDONED_LOG_DIRS, DEAD_LETTER_TOPIC, DynamicScope, GROUP_SETTINGS, GroupSetting, LOG_LEVEL,
-    PURGE_TOPIC, RESTORE_TOPIC, SettingError, SettingKind, TopicDefaults, TopicOverrides, TopicSettings, UnusedSetting,
-    check_group_settings, dynamic_broker_setting, operator_setting,
+    PURGE_TOPIC, RESTORE_TOPIC, SettingError, SettingKind, ShareGroupConfig, TopicDefaults, TopicOverrides,
+    TopicSettings, UnusedSetting, check_group_settings, dynamic_broker_setting, operator_setting,
 };
 use thiserror::Error;
 
@@ -347,7 +347,8 @@ fn alter_group(
     for (name, operation) in changes {
         let is_list = GroupSetting::find(name).is_some_and(|setting| setting.default.kind.is_list());
         let value = apply_operation(name, operation, new_settings.get(name).map(String::as_str), is_list, "")?;
-        let value = value.map(|value| group_value(name, &value)).transpose().map_err(InvalidChange)?;
+        let value =
+            value.map(|value| group_value(name, &value, &settings.configured)).transpose().map_err(InvalidChange)?;
         let present = match &value {
             Some(value) => new_settings.insert(name.clone(), value.clone()),
             None => new_settings.remove(name),
@@ -369,18 +370,32 @@ fn alter_group(
         }
     }
     check_group_settings(&new_settings, &settings.configured).map_err(InvalidChange)?;
+    let ShareGroupConfig { retry_backoff_ms, retry_backoff_max_ms, .. } =
+        ShareGroupConfig::new(Some(&new_settings), &settings.configured);
+    if retry_backoff_ms > retry_backoff_max_ms {
+        return Err(InvalidChange(format!(
+            "share.retry.backoff.ms ({retry_backoff_ms}) must not exceed share.retry.backoff.max.ms \
+             ({retry_backoff_max_ms}); set both together"
+        )));
+    }
     Ok(records)
 }
 
 /// The value of a group's setting as it is stored, or why it is invalid.
-fn group_value(name: &str, value: &str) -> Result<String, String> {
+fn group_value(name: &str, value: &str, configured: &BTreeMap<String, String>) -> Result<String, String> {
     let Some(setting) = GroupSetting::find(name) else {
         let known: Vec<_> = GROUP_SETTINGS.iter().map(|setting| setting.name).collect();
         return Err(format!("unknown group setting \"{name:.100}\"; supported: {}", known.join(", ")));
     };
     setting.kind().normalize(value).map_err(|allowed| match name {
         "streams.assignor.name" => format!("'{value:.100}' is not a registered task assignor: {name} {allowed}"),
-        _ => format!("{name} {allowed}"),
+        // The type allows more than the brokers' bounds do.
+        _ => match setting.min.zip(setting.max) {
+            Some((min, max)) => {
+                format!("{name} must be an integer from {} to {}", min.value_in(configured), max.value_in(configured))
+            }
+            None => format!("{name} {allowed}"),
+        },
     })
 }
 

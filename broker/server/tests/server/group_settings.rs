@@ -60,6 +60,8 @@ async fn invalid_and_forbidden_changes_are_refused() {
         (set("g", "streams.assignor.name", "uniform"), 40, "sticky"),
         (set("g", SESSION, "soon"), 40, "must be an integer"),
         (set("g", "no.such.setting", "50000"), 40, "supported: consumer."),
+        (set("g", "share.delivery.count.limit", "0"), 40, "from 1 to 1000"),
+        (set("g", "share.retry.backoff.ms", "600001"), 40, "share.retry.backoff.max.ms (600000)"),
         (set("g", "share.delivery.count.limit", "1001"), 40, "group.share.max.delivery.count.limit (1000)"),
         (set("g", "share.record.lock.duration.ms", "43200001"), 40, "max.record.lock.duration.ms (43200000)"),
         (set("g", "share.auto.offset.reset", "by_duration:1h"), 40, "by_duration:PT1H"),

@@ -1,23 +1,31 @@
 // SPDX-License-Identifier: Apache-2.0
 //! Creates a queue: its topic, its dead letter topic, the settings of its group, and the group's start offsets.
 //!
-//! Each step leaves alone what already exists, so a creation can be repeated, even while workers are running.
+//! Each step leaves alone what already exists, so a creation can be repeated, even while workers are running. The brokers
+//! validate all steps before the first change, because an account that may create topics often may not delete them.
 
 use std::collections::BTreeMap;
 
-use odradek_client::{Client, GroupDescription, Position};
-use odradek_model::{OffsetReset, TopicName};
+use odradek_client::{Client, Commit, Committer, GroupDescription, Position};
+use odradek_model::{OffsetReset, TopicName, TopicPartition};
 use odradek_wire::ErrorCode;
 use serde::Serialize;
 
 use crate::error::{Error, topic_name};
+use crate::format_duration;
 use crate::overview::REDRIVE_SUFFIX;
 use crate::position::now_ms;
-use crate::settings::group_settings;
+use crate::records::stored_ranges;
+use crate::redrive::SENT_LETTERS_SUFFIX;
+use crate::settings::{Setting, group_settings, topic_settings, value_of};
 use crate::topic::{self, NewTopic};
 
 const DEAD_LETTER_TOPIC: &str = "errors.deadletterqueue.topic.name";
 const OFFSET_RESET: &str = "share.auto.offset.reset";
+const BACKOFF: &str = "share.retry.backoff.ms";
+const MAX_BACKOFF: &str = "share.retry.backoff.max.ms";
+/// With the default of five attempts, the last pause is this many times the first one.
+const BACKOFF_GROWTH: i64 = 8;
 /// A queue gets each of these settings, unless it has its own value or the brokers do not support the setting.
 const GROUP_DEFAULTS: [(&str, &str); 4] = [
     (OFFSET_RESET, "earliest"),
@@ -69,8 +77,8 @@ pub struct CreatedQueue {
 /// Creates the missing parts of a queue. Never changes an existing topic, or the state of existing jobs.
 ///
 /// # Errors
-/// Fails if a name or a setting is invalid, the group has another type, or the brokers reject a step. The earlier steps
-/// then stay in effect, and another call continues.
+/// Fails if a name or a setting is invalid, the group has another type, or the brokers refuse a step. The earlier steps are
+/// then undone. If the brokers fail instead, those steps stay in effect, and another call continues.
 pub async fn create(client: &mut Client, queue: &NewQueue) -> Result<CreatedQueue, Error> {
     let name = &queue.name;
     let created = !exists(client, name).await?;
@@ -79,37 +87,137 @@ pub async fn create(client: &mut Client, queue: &NewQueue) -> Result<CreatedQueu
         Some(topic) => topic.clone(),
         None => topic_name(started.first().unwrap_or(name))?,
     };
-    let own = group_settings(client, name).await?.into_iter().filter(|setting| setting.changed);
-    let own: BTreeMap<_, _> = own.map(|setting| (setting.name, setting.value.unwrap_or_default())).collect();
+    let present = group_settings(client, name).await?;
+    let own = present.iter().filter(|setting| setting.changed);
+    let own: BTreeMap<_, _> =
+        own.map(|setting| (setting.name.clone(), setting.value.clone().unwrap_or_default())).collect();
+    let mut result = CreatedQueue { name: name.clone(), created, topic: jobs.to_string(), ..CreatedQueue::default() };
     let mut settings = own.clone();
+    settings.retain(|setting, _| !queue.settings.contains_key(setting));
+    if created {
+        review_earlier_settings(&mut settings, &mut result);
+    }
     settings.extend(queue.settings.clone());
     let letters = settings.entry(DEAD_LETTER_TOPIC.to_owned()).or_insert_with(|| format!("dlq.{jobs}")).trim();
     let letters = (!letters.is_empty()).then(|| topic_name(letters)).transpose()?;
     if letters.as_ref() == Some(&jobs) {
         return Err(Error::invalid("topic", "the jobs and the dead letters need different topics"));
     }
-    // A wrong setting must not leave topics behind. The brokers can check the dead letter topic only once it exists.
-    let mut checked = queue.settings.clone();
-    checked.remove(DEAD_LETTER_TOPIC);
-    change_settings(client, name, &checked, true).await?;
-    add_defaults(client, name, &mut settings).await?;
-
-    let mut result = CreatedQueue { name: name.clone(), created, topic: jobs.to_string(), ..CreatedQueue::default() };
+    if let Some(letters) = letters.as_ref().filter(|topic| topic.ends_with(SENT_LETTERS_SUFFIX)) {
+        let message = format!(
+            "redrives use the name {letters}; choose a dead letter topic that does not end in {SENT_LETTERS_SUFFIX}"
+        );
+        return Err(Error::invalid("topic", message));
+    }
     result.dead_letter_topic = letters.map(|topic| topic.to_string());
-    Box::pin(create_topics(client, queue, &mut result)).await?;
+    if queue.settings.contains_key(BACKOFF) {
+        result.warnings.extend(allow_backoff(queue, &present, &mut settings));
+    }
+    add_defaults(client, name, &mut settings).await?;
     let reset = settings.get(OFFSET_RESET).and_then(|text| OffsetReset::parse(text.trim()));
     settings.retain(|setting, value| own.get(setting) != Some(&*value));
-    change_settings(client, name, &settings, false).await?;
     result.changed_settings = settings;
-    if !started.contains(&result.topic) {
-        match Box::pin(start(client, name, &jobs, reset)).await {
-            Err(error) if error.code() == Some(ErrorCode::NonEmptyGroup) => result.warnings.push(format!(
-                "The queue has running workers, so it starts in topic {jobs} only when a worker subscribes to that topic."
-            )),
-            outcome => outcome?,
+    let needs_start = !started.contains(&result.topic);
+    if needs_start {
+        check_may_read(client, name, &jobs).await?;
+    } else if queue.settings.contains_key(OFFSET_RESET) && result.changed_settings.contains_key(OFFSET_RESET) {
+        result
+            .warnings
+            .push(format!("The queue has already started in topic {jobs}, so {OFFSET_RESET} does not move it."));
+    }
+    let missing = Box::pin(validate(client, queue, &mut result)).await?;
+
+    let steps = async {
+        for new in missing {
+            if topic::create_if_missing(client, &new).await? {
+                result.created_topics.push(new.name);
+            }
         }
+        change_settings(client, name, &result.changed_settings, false).await?;
+        if needs_start { start(client, name, &jobs, reset).await } else { Ok(()) }
+    };
+    match Box::pin(steps).await {
+        Err(error) if error.code() == Some(ErrorCode::NonEmptyGroup) => result.warnings.push(format!(
+            "The queue has running workers, so it starts in topic {jobs} only when a worker subscribes to that topic."
+        )),
+        Err(Error::Client(refusal)) if !refusal.is_retriable() => {
+            let refusal = Error::from(refusal);
+            return Err(match Box::pin(undo(client, &result, &own)).await {
+                Ok(()) => refusal,
+                Err(error) => Error::Conflict(format!("{refusal}; parts of the queue remain: {error}")),
+            });
+        }
+        outcome => outcome?,
     }
     Ok(result)
+}
+
+/// Settings outlive their group, so those of a new queue may be left from a deleted one. Its dead letter topic could show
+/// the new jobs to the wrong readers.
+fn review_earlier_settings(settings: &mut BTreeMap<String, String>, result: &mut CreatedQueue) {
+    if let Some(other) =
+        settings.get(DEAD_LETTER_TOPIC).filter(|name| !name.is_empty() && **name != format!("dlq.{}", result.topic))
+    {
+        result.warnings.push(format!(
+            "An earlier setting named the dead letter topic {other}. To use it, add --dead-letter-topic {other}."
+        ));
+        settings.remove(DEAD_LETTER_TOPIC);
+    }
+    if !settings.is_empty() {
+        let kept: Vec<_> = settings.iter().map(|(name, value)| format!("{name}={value}")).collect();
+        result.warnings.push(format!("The queue keeps the earlier settings of its name: {}.", kept.join(", ")));
+    }
+}
+
+/// Raises the longest pause so that the requested first pause can double, unless a user has chosen a limit that fits.
+/// Returns a warning if the limit shortens a pause nevertheless.
+fn allow_backoff(queue: &NewQueue, present: &[Setting], settings: &mut BTreeMap<String, String>) -> Option<String> {
+    let number = |name: &str| {
+        let text = settings.get(name).map(String::as_str).or_else(|| value_of(present, name))?;
+        text.trim().parse::<i32>().ok().map(i64::from)
+    };
+    let (first, mut longest, attempts) =
+        (number(BACKOFF)?, number(MAX_BACKOFF)?, number("share.delivery.count.limit")?);
+    let is_chosen =
+        queue.settings.contains_key(MAX_BACKOFF) || (settings.contains_key(MAX_BACKOFF) && first <= longest);
+    if !is_chosen && longest < BACKOFF_GROWTH * first {
+        longest = (BACKOFF_GROWTH * first).min(i32::MAX.into());
+        settings.insert(MAX_BACKOFF.to_owned(), longest.to_string());
+    }
+    let last = first << (attempts - 2).clamp(0, 31);
+    (last > longest).then(|| format!("The pause stops doubling at {} ({MAX_BACKOFF}).", format_duration(longest)))
+}
+
+/// Setting start offsets has no dry run. A commit needs the same permissions, and stores nothing for a partition that cannot exist.
+async fn check_may_read(client: &mut Client, group: &str, topic: &TopicName) -> Result<(), Error> {
+    let probe = Commit::of_offsets(&BTreeMap::from([(TopicPartition { topic: topic.clone(), partition: -1 }, 0)]));
+    match client.commit(group, &Committer::NO_MEMBER, &probe).await.map_err(Error::from) {
+        Err(error) if error.is_denied() => Err(Error::Conflict(format!(
+            "this account needs the Read permission on group {group} and on topic {topic}"
+        ))),
+        _ => Ok(()),
+    }
+}
+
+/// Removes what a creation has made before a step was refused, for example at a limit that each step alone would have met.
+/// `own` are the earlier settings of the group.
+async fn undo(client: &mut Client, made: &CreatedQueue, own: &BTreeMap<String, String>) -> Result<(), Error> {
+    if made.created
+        && let Some(GroupDescription::Share(_)) = client.describe_group(&made.name).await?
+    {
+        client.delete_group(&made.name).await?;
+    }
+    let earlier: Vec<_> = made.changed_settings.keys().map(|name| (name.clone(), own.get(name).cloned())).collect();
+    if !earlier.is_empty() {
+        client.change_group_settings(&made.name, &earlier, false).await?;
+    }
+    for name in made.created_topics.iter().rev() {
+        if stored_ranges(client, &topic_name(name)?).await?.values().any(|stored| stored.end > 0) {
+            return Err(Error::Conflict(format!("topic {name} already has records")));
+        }
+        topic::delete(client, name).await?;
+    }
+    Ok(())
 }
 
 /// Fails if a queue cannot have this name.
@@ -164,21 +272,49 @@ fn is_unknown_setting(error: &Error) -> bool {
     matches!(error.code(), Some(ErrorCode::InvalidConfig | ErrorCode::InvalidRequest | ErrorCode::UnsupportedVersion))
 }
 
-async fn create_topics(client: &mut Client, queue: &NewQueue, result: &mut CreatedQueue) -> Result<(), Error> {
-    let NewQueue { partitions, replicas, .. } = *queue;
+/// Lets the brokers validate the topics and the settings. Returns the topics that are missing.
+async fn validate(client: &mut Client, queue: &NewQueue, result: &mut CreatedQueue) -> Result<Vec<NewTopic>, Error> {
+    let (&NewQueue { partitions, replicas, .. }, mut missing) = (queue, Vec::new());
     let jobs = NewTopic { name: result.topic.clone(), partitions, replicas, settings: owned(&JOB_TOPIC_SETTINGS) };
-    if topic::create_if_missing(client, &jobs).await? {
-        result.created_topics.push(jobs.name);
-    } else if partitions.is_some() || replicas.is_some() {
-        result.warnings.push(format!("Topic {} already existed, and keeps its partitions and replicas.", jobs.name));
-    }
-    if let Some(name) = result.dead_letter_topic.clone() {
-        let letters = NewTopic { name, partitions: Some(1), replicas, settings: owned(&DEAD_LETTER_TOPIC_SETTINGS) };
-        if topic::create_if_missing(client, &letters).await? {
-            result.created_topics.push(letters.name);
+    let letters = result.dead_letter_topic.clone().map(|name| NewTopic {
+        name,
+        partitions: Some(1),
+        replicas,
+        settings: owned(&DEAD_LETTER_TOPIC_SETTINGS),
+    });
+    for new in [jobs].into_iter().chain(letters) {
+        let has_jobs = new.name == result.topic;
+        if !topic::exists(client, &new.name).await? {
+            match topic::create(client, &new, true).await {
+                Err(error) if error.code() != Some(ErrorCode::TopicAlreadyExists) => return Err(error),
+                _ => missing.push(new),
+            }
+            continue;
+        }
+        if replicas.is_some() || (has_jobs && partitions.is_some()) {
+            result.warnings.push(format!("Topic {} already existed, and keeps its partitions and replicas.", new.name));
+        }
+        if has_jobs
+            && let Ok(settings) = topic_settings(client, &topic_name(&new.name)?).await
+            && value_of(&settings, "cleanup.policy").is_some_and(|policy| policy.contains("compact"))
+        {
+            result.warnings.push(format!(
+                "Topic {} is compacted: compaction removes an unfinished job if a later one has the same key.",
+                new.name
+            ));
         }
     }
-    Ok(())
+    let mut settings = result.changed_settings.clone();
+    let lacks_letters = missing.iter().any(|new| new.name != result.topic);
+    match change_settings(client, &queue.name, &settings, true).await {
+        // The brokers say this only after they have accepted the name of the dead letter topic, and the permissions.
+        Err(error) if lacks_letters && error.to_string().contains("does not exist") => {
+            settings.insert(DEAD_LETTER_TOPIC.to_owned(), String::new());
+            change_settings(client, &queue.name, &settings, true).await?;
+        }
+        outcome => outcome?,
+    }
+    Ok(missing)
 }
 
 /// Gives the group the start offsets that its first worker would get, which also creates the group.

@@ -123,7 +123,7 @@ pub async fn peek_dead_letters(
     request: &PeekRequest,
     mask: &TopicMask,
 ) -> Result<Peeked, Error> {
-    let mut peeked = Peeked { missing: backlog.sent.missing().into_iter().collect(), ..Peeked::default() };
+    let mut peeked = Peeked { missing: backlog.missing().into_iter().collect(), ..Peeked::default() };
     Box::pin(peeked.read(client, &backlog.topic, backlog.ranges.clone(), mask, request, Some(backlog))).await?;
     Ok(peeked)
 }

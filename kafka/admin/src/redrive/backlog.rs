@@ -26,6 +26,8 @@ pub struct Backlog {
     pub(super) starts: BTreeMap<TopicPartition, Offset>,
     pub(crate) ranges: Ranges,
     pub(crate) sent: SentLetters,
+    /// Whether an earlier redrive has stored a position.
+    has_position: bool,
 }
 
 impl Backlog {
@@ -50,7 +52,19 @@ impl Backlog {
             starts.insert(partition, start);
             ranges.push((index, start..stored.end));
         }
-        Ok(Self { group: group.to_owned(), topic, starts, ranges: ranges.into_iter().collect(), sent })
+        Ok(Self {
+            group: group.to_owned(),
+            topic,
+            starts,
+            ranges: ranges.into_iter().collect(),
+            sent,
+            has_position: !positions.is_empty(),
+        })
+    }
+
+    /// A warning if an earlier redrive may have sent some of these letters, and the account cannot find out which.
+    pub(crate) fn missing(&self) -> Option<String> {
+        self.sent.missing().filter(|_| self.has_position && self.ranges.offsets() > 1)
     }
 
     /// An upper bound for the number of letters: the topic can also hold the letters of other groups.

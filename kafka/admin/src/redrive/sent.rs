@@ -3,8 +3,8 @@
 //!
 //! Suppose that a filter selects offset 7, but not 5 and 6. The position must stay at 5, and the next redrive must not send
 //! 7 again. The redrive therefore writes the key `0:7 GROUP` to the compacted topic `DEAD_LETTER_TOPIC.redriven`, and deletes
-//! that key once the position has passed 7. The value is the letter's timestamp, so that the entry does not apply to another
-//! letter that gets the same offset after a truncation or in a recreated topic.
+//! that key once the position has passed 7. The value is the letter's timestamp and the id of its topic, so that the entry
+//! does not apply to another letter that gets the same offset after a truncation or in a recreated topic.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::ControlFlow;
@@ -16,8 +16,11 @@ use odradek_model::{Timestamp, TopicName};
 use crate::error::{Error, topic_name};
 use crate::position::now_ms;
 use crate::records::{Cursor, RecordId, TopicMask, stored_ranges};
+use crate::settings::{topic_settings, value_of};
 use crate::topic::{self, NewTopic};
 
+/// Follows the name of the dead letter topic in the name of the topic with the entries.
+pub(crate) const SENT_LETTERS_SUFFIX: &str = ".redriven";
 /// Entries of one group. They take about 5 MB, and their ids take another 3 MB while they are being deleted.
 const MAX_ENTRIES: usize = 100_000;
 /// Entries in one write, which stays below 1 MiB even with the longest group id.
@@ -29,17 +32,24 @@ const TOPIC_SETTINGS: [(&str, &str); 2] = [("cleanup.policy", "compact"), ("segm
 pub(crate) struct SentLetters {
     topic: String,
     group: String,
+    /// The id of the dead letter topic.
+    source_id: String,
     entries: BTreeMap<RecordId, Timestamp>,
     /// The entries that were added or removed since the last write.
     unstored: BTreeSet<RecordId>,
     /// Whether the account may not even find out if the topic exists.
     is_hidden: bool,
+    /// Whether the topic contains records that no redrive has written.
+    is_foreign: bool,
     writer: Option<TopicWriter>,
 }
 
 impl SentLetters {
     pub(super) async fn load(client: &mut Client, group: &str, source: &TopicName) -> Result<Self, Error> {
-        let mut sent = Self { topic: format!("{source}.redriven"), group: group.to_owned(), ..Self::default() };
+        let mut sent =
+            Self { topic: format!("{source}{SENT_LETTERS_SUFFIX}"), group: group.to_owned(), ..Self::default() };
+        let described = client.topics(Some(std::slice::from_ref(source))).await?;
+        sent.source_id = described.first().map(|topic| topic.topic_id.to_string()).unwrap_or_default();
         // A topic whose name would be too long cannot exist.
         let Ok(topic) = TopicName::new(&sent.topic) else { return Ok(sent) };
         if let Err(error) = client.topics(Some(std::slice::from_ref(&topic))).await.map_err(Error::from) {
@@ -60,10 +70,13 @@ impl SentLetters {
 
     fn replay(&mut self, key: &[u8], value: &[u8]) {
         let [key, value] = [key, value].map(|bytes| str::from_utf8(bytes).unwrap_or_default());
-        let own = key.split_once(' ').filter(|(_, group)| *group == self.group);
-        let Some(id) = own.and_then(|(id, _)| id.parse::<RecordId>().ok()) else { return };
+        let entry = key.split_once(' ').and_then(|(id, group)| Some((id.parse::<RecordId>().ok()?, group)));
+        self.is_foreign |= entry.is_none();
+        let Some((id, _)) = entry.filter(|(_, group)| *group == self.group) else { return };
         self.entries.remove(&id);
-        if let Ok(timestamp) = value.parse::<Timestamp>()
+        if let Some((timestamp, source_id)) = value.split_once(' ')
+            && source_id == self.source_id
+            && let Ok(timestamp) = timestamp.parse::<Timestamp>()
             && self.entries.len() < MAX_ENTRIES
         {
             self.entries.insert(id, timestamp);
@@ -71,7 +84,7 @@ impl SentLetters {
     }
 
     /// A warning if the entries are unknown.
-    pub(crate) fn missing(&self) -> Option<String> {
+    pub(super) fn missing(&self) -> Option<String> {
         self.is_hidden.then(|| {
             format!(
                 "This account may not read topic {}. If an earlier redrive kept some dead letters, the letters that it \
@@ -129,7 +142,7 @@ impl SentLetters {
     /// The record for an entry, or a tombstone if there is no such entry.
     fn record(&self, id: RecordId) -> NewRecord {
         let key = Some(Bytes::from(format!("{id} {}", self.group)));
-        let value = self.entries.get(&id).map(|timestamp| Bytes::from(timestamp.to_string()));
+        let value = self.entries.get(&id).map(|timestamp| Bytes::from(format!("{timestamp} {}", self.source_id)));
         NewRecord { key, value, headers: Vec::new(), timestamp: now_ms() }
     }
 
@@ -147,6 +160,13 @@ impl SentLetters {
         let settings = BTreeMap::from(TOPIC_SETTINGS.map(|(name, value)| (name.to_owned(), value.to_owned())));
         let new = NewTopic { name: self.topic.clone(), partitions: Some(1), replicas: None, settings };
         topic::create_if_missing(client, &new).await?;
+        let settings = topic_settings(client, &topic_name(&self.topic)?).await.unwrap_or_default();
+        if self.is_foreign || value_of(&settings, "cleanup.policy").is_some_and(|policy| policy != "compact") {
+            return Err(Error::Conflict(format!(
+                "topic {} has other records or is not compacted, so it seems to belong to an application",
+                self.topic
+            )));
+        }
         let mut writer = TopicWriter::new(client, topic_name(&self.topic)?, Some(0), Acks::All).await?;
         // A tombstone for an offset that no letter has reveals a missing Write permission.
         writer.write(vec![self.record(RecordId { partition: 0, offset: -1 })]).await?;
@@ -160,11 +180,12 @@ mod tests {
 
     #[test]
     fn an_entry_applies_to_one_letter_of_one_group_until_it_is_deleted() {
-        let mut sent = SentLetters { group: "a b".to_owned(), ..SentLetters::default() };
+        let mut sent = SentLetters { group: "a b".to_owned(), source_id: "new".to_owned(), ..SentLetters::default() };
         for (key, value) in [("0:1 a b", "50"), ("0:2 a", "50"), ("0:3 a b", "50"), ("0:3 a b", ""), ("0:4 a b", "49")]
         {
-            sent.replay(key.as_bytes(), value.as_bytes());
+            sent.replay(key.as_bytes(), format!("{value} new").as_bytes());
         }
+        sent.replay(b"0:2 a b", b"50 old");
         let found = [1, 2, 3, 4].map(|offset| sent.contains(RecordId { partition: 0, offset }, 50));
         assert_eq!(found, [true, false, false, false]);
     }

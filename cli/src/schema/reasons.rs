@@ -1,0 +1,55 @@
+// SPDX-License-Identifier: Apache-2.0
+//! Turns the reasons for an incompatible schema from Confluent's notation into sentences. The notation resembles JSON, but
+//! its quotation marks are neither escaped nor always paired.
+use odradek_registry_client::Error;
+
+/// The beginnings of the messages in that notation.
+const STARTS: [&str; 4] = ["{errorType:", "{oldSchema", "{validateFields:", "{compatibility:"];
+
+/// What the messages of a registry say.
+#[derive(Default)]
+pub(super) struct Reasons {
+    /// One for each difference. A message in another notation stays as it is.
+    pub(super) sentences: Vec<String>,
+    /// The version that was compared, and the compatibility level.
+    details: Vec<String>,
+}
+
+impl Reasons {
+    pub(super) fn parse<'a>(messages: impl Iterator<Item = &'a str>) -> Self {
+        let mut reasons = Self::default();
+        for message in messages {
+            let after = |name: &str| Some(message.split_once(name)?.1.trim_matches([' ', '\'', '"', '}']));
+            if !STARTS.iter().any(|start| message.starts_with(start)) {
+                reasons.sentences.push(message.to_owned());
+            } else if message.starts_with("{errorType:") {
+                reasons.sentences.push(description(message).unwrap_or(message).to_owned());
+            } else if !message.starts_with("{oldSchema:") {
+                reasons.details.extend(after("oldSchemaVersion:").map(|number| format!("version {number}")));
+                reasons.details.extend(after("compatibility:").map(|level| format!("compatibility {level}")));
+            }
+        }
+        reasons
+    }
+
+    pub(super) fn headline(&self, file: &str, subject: &str) -> String {
+        let details = if self.details.is_empty() { String::new() } else { format!(" ({})", self.details.join(", ")) };
+        format!("{file} is not compatible with {subject}{details}")
+    }
+}
+
+fn description(message: &str) -> Option<&str> {
+    let quoted = message.split_once("description:")?.1.strip_suffix('}')?;
+    let quoted = quoted.split(", additionalInfo:").next()?;
+    quoted.strip_prefix(['\'', '"'])?.strip_suffix(['\'', '"'])
+}
+
+/// Rewrites the error of a registration if it lists such messages.
+pub(super) fn explain_refusal(error: Error, file: &str, subject: &str) -> anyhow::Error {
+    let Error::Refused { status: 409, message, .. } = &error else { return error.into() };
+    let Some((_, list)) = message.split_once("details: [") else { return error.into() };
+    let list = list.trim_end_matches(']').replace('\n', " ");
+    let lines = STARTS.iter().fold(list, |list, start| list.replace(&format!(", {start}"), &format!("\n{start}")));
+    let reasons = Reasons::parse(lines.lines());
+    anyhow::anyhow!("{}: {}", reasons.headline(file, subject), reasons.sentences.join("; "))
+}
