@@ -34,6 +34,8 @@ const PRIVATE_ADDRESS: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHO
 const BROKER_PREFIX: &str = "broker-";
 /// The identity file in a broker's data folder.
 const IDENTITY_FILE: &str = "odradek-meta.json";
+/// The directory of a broker's metadata log. It marks a data directory even if the identity is lost.
+const METADATA_FOLDER: &str = "__metadata";
 /// Maximum number of worker threads per broker if there are several brokers, since they share the cores of a laptop.
 const MAX_WORKERS: usize = 4;
 
@@ -450,15 +452,21 @@ pub(super) fn check_folder(folder: &Path, brokers: u16) -> anyhow::Result<()> {
     let names: Vec<&str> = names.iter().filter_map(|name| name.to_str()).collect();
     // The brokers check this too, but by then this command has written its own files, and other brokers have started.
     check_data_format(folder)?;
+    // In the directory of a single broker, `broker-0` is a partition of the topic `broker`.
+    if names.contains(&IDENTITY_FILE) || names.contains(&METADATA_FOLDER) {
+        let folder = folder.display();
+        anyhow::ensure!(
+            brokers == 1,
+            "--data-dir {folder} has the data of a single broker: use --brokers 1 or another directory"
+        );
+        return Ok(());
+    }
     for name in names.iter().filter(|name| name.starts_with(BROKER_PREFIX)) {
         check_data_format(&folder.join(name))?;
     }
     let highest = names.iter().filter_map(|name| name.strip_prefix(BROKER_PREFIX)?.parse::<u16>().ok()).max();
     let folder = folder.display();
     match highest {
-        None if brokers > 1 && names.contains(&IDENTITY_FILE) => {
-            bail!("--data-dir {folder} has the data of a single broker: use --brokers 1 or another directory")
-        }
         Some(highest) if brokers == 1 || highest >= brokers => {
             bail!(
                 "--data-dir {folder} has the data of {} brokers: set --brokers to at least this number",

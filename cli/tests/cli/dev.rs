@@ -8,6 +8,7 @@ mod environment;
 mod faults;
 mod files;
 mod groups;
+mod names;
 mod rest_proxy;
 mod several;
 
