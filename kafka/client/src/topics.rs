@@ -9,7 +9,8 @@ use odradek_wire::messages::{
     CreatePartitionsRequest, CreateTopicsRequest, DeleteRecordsPartition, DeleteRecordsRequest, DeleteRecordsTopic,
     DeleteTopicState, DeleteTopicsRequest, DescribeConfigsRequest, DescribeConfigsResource,
     DescribeConfigsResourceResult, DescribeConfigsResponse, IncrementalAlterConfigsRequest, ListConfigResourcesRequest,
-    MetadataResponse, MetadataResponseTopic, ReassignablePartition, ReassignableTopic,
+    ListPartitionReassignmentsRequest, MetadataResponse, MetadataResponseTopic, OngoingTopicReassignment,
+    ReassignablePartition, ReassignableTopic,
 };
 use odradek_wire::{ErrorCode, Text, requests};
 
@@ -303,6 +304,17 @@ impl Client {
             check(|| Subject::Cluster, result.error_code, result.error_message.as_deref())?;
         }
         Ok(())
+    }
+
+    /// The running reassignments of all topics.
+    ///
+    /// # Errors
+    /// Fails if the controller cannot be reached, or if the account may not describe the cluster.
+    pub async fn reassignments(&mut self) -> Result<Vec<OngoingTopicReassignment>, Error> {
+        let response =
+            self.call_controller(|_| ListPartitionReassignmentsRequest::default(), |all| Some(all.error_code)).await?;
+        check(|| Subject::Cluster, response.error_code, response.error_message.as_deref())?;
+        Ok(response.topics)
     }
 
     /// Moves the replicas of a partition to these brokers in the background. `None` cancels a move.

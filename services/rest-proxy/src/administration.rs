@@ -6,6 +6,7 @@ mod acls;
 mod clusters;
 mod configs;
 mod groups;
+mod reassignments;
 mod resource;
 mod topics;
 
@@ -15,6 +16,7 @@ pub(crate) fn routes(table: &mut Table) {
     clusters::routes(table);
     topics::routes(table);
     configs::routes(table);
+    reassignments::routes(table);
     groups::routes(table);
     acls::routes(table);
 }

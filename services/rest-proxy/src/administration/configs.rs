@@ -1,6 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 //! Reads and changes the configs of topics. The configs of brokers can only be read.
 
+use std::collections::BTreeSet;
+
 use odradek_admin::settings::{self, Setting, SettingSource};
 use odradek_admin::{topic, topic_name};
 use schemars::JsonSchema;
@@ -23,7 +25,7 @@ pub(super) fn routes(table: &mut Table) {
         "Sets a config of a topic.".body::<NewConfigValue>());
     route!(table, delete "/topics/{topic}/configs/{name}", reset_topic_config, "Resets a config to its default.");
     route!(table, get "/brokers/{broker}/configs", list_broker_configs,
-        "Lists the configs of a broker.".returns::<List<Config>>());
+        "Lists the configs of a broker, or for `-` those of all running brokers.".returns::<List<Config>>());
     route!(table, get "/brokers/{broker}/configs/{name}", get_broker_config,
         "Returns a config of a broker.".returns::<Config>());
 }
@@ -111,6 +113,12 @@ impl Config {
         }
     }
 
+    fn of_broker(cluster: &Location, id: i32, settings: Vec<Setting>) -> Vec<Self> {
+        let owner = cluster.child("broker", &id);
+        let config = |one| Self { broker_id: Some(id), ..Self::new(&owner, "KafkaBrokerConfig", one) };
+        settings.into_iter().map(config).collect()
+    }
+
     fn of_topic(cluster: &Location, topic: &str, settings: Vec<Setting>) -> Vec<Self> {
         let owner = cluster.child("topic", &topic);
         let config = |one| Self { topic_name: Some(topic.to_owned()), ..Self::new(&owner, "KafkaTopicConfig", one) };
@@ -124,15 +132,13 @@ async fn topic_configs(call: &Call) -> Result<Vec<Config>, ApiError> {
     Ok(Config::of_topic(&cluster, &topic, settings))
 }
 
-async fn broker_configs(call: &Call) -> Result<Vec<Config>, ApiError> {
-    let id = broker_id(call)?;
-    let owner = Location::of_cluster(call).await?.child("broker", &id);
+async fn broker_configs(call: &Call, id: i32) -> Result<Vec<Config>, ApiError> {
+    let cluster = Location::of_cluster(call).await?;
     let settings = match settings::broker_settings(&mut *call.caller.client().await?, id).await {
         Err(error) if error.is_not_found() => return Err(not_found(&format!("broker {id}"))),
         settings => settings?,
     };
-    let config = |one| Config { broker_id: Some(id), ..Config::new(&owner, "KafkaBrokerConfig", one) };
-    Ok(settings.into_iter().map(config).collect())
+    Ok(Config::of_broker(&cluster, id, settings))
 }
 
 fn reply_one(call: &Call, configs: &[Config]) -> Outcome {
@@ -168,11 +174,33 @@ async fn get_topic_config(call: Call) -> Outcome {
 }
 
 async fn list_broker_configs(call: Call) -> Outcome {
-    reply_list(&call, "KafkaBrokerConfigList", broker_configs(&call).await?)
+    let configs = if call.param("broker") == "-" {
+        all_broker_configs(&call).await?
+    } else {
+        broker_configs(&call, broker_id(&call)?).await?
+    };
+    reply_list(&call, "KafkaBrokerConfigList", configs)
+}
+
+/// Leaves out the brokers that stop meanwhile.
+async fn all_broker_configs(call: &Call) -> Result<Vec<Config>, ApiError> {
+    let cluster = Location::of_cluster(call).await?;
+    let (mut client, mut configs) = (call.caller.client().await?, Vec::new());
+    let ids: BTreeSet<i32> = client.metadata(Some(&[])).await?.brokers.iter().map(|broker| broker.node_id).collect();
+    for id in ids {
+        match settings::broker_settings(&mut client, id).await {
+            Err(error) if error.is_not_found() => {}
+            settings => configs.extend(Config::of_broker(&cluster, id, settings?)),
+        }
+        if configs.len() > MAX_ENTRIES {
+            break;
+        }
+    }
+    Ok(configs)
 }
 
 async fn get_broker_config(call: Call) -> Outcome {
-    reply_one(&call, &broker_configs(&call).await?)
+    reply_one(&call, &broker_configs(&call, broker_id(&call)?).await?)
 }
 
 async fn change(call: &Call, changes: &[(String, Option<String>)], validate_only: bool) -> Outcome {

@@ -54,7 +54,6 @@ struct Topic {
     partitions_count: usize,
     partitions: Link,
     configs: Link,
-    /// Clients require this link. The proxy does not serve it.
     partition_reassignments: Link,
     /// Empty unless the request sets `include_authorized_operations`.
     authorized_operations: Vec<String>,
@@ -118,7 +117,6 @@ struct Partition {
     #[serde(skip_serializing_if = "Option::is_none")]
     leader: Option<Link>,
     replicas: Link,
-    /// Clients require this link. The proxy does not serve it.
     reassignment: Link,
 }
 

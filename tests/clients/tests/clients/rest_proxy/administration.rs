@@ -150,3 +150,23 @@ fn acls_take_effect_and_only_a_complete_filter_deletes_them() -> Result<()> {
     assert_eq!(alice.get("/topics")?, json!([]));
     Ok(())
 }
+
+#[test]
+fn a_dash_stands_for_all_brokers_topics_or_partitions() -> Result<()> {
+    let dev = DevCluster::start(3, &[])?;
+    let (api, bootstrap) = (dev.rest_proxy(), dev.bootstrap());
+    let cluster = cluster_path(&api, "/v3")?;
+    let get = |path: &str| api.get(&format!("{cluster}/{path}"));
+    let configs = get("brokers/-/configs")?;
+    let found = configs["data"].as_array().into_iter().flatten().filter(|one| one["name"] == "num.partitions");
+    assert_eq!(found.map(|one| one["broker_id"].clone()).collect::<Value>(), json!([0, 1, 2]));
+
+    odradek(&bootstrap, "topic create t --replicas 1", "")?;
+    for topic in ["-", "t"] {
+        assert_eq!(get(&format!("topics/{topic}/partitions/-/reassignment"))?["data"], json!([]));
+    }
+    for path in ["t/partitions/0", "missing/partitions/-"] {
+        assert_eq!(api.call(&format!("GET {cluster}/topics/{path}/reassignment"), &Value::Null)?.0, 404);
+    }
+    Ok(())
+}
