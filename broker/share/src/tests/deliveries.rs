@@ -6,7 +6,7 @@ use std::sync::Arc;
 use odradek_records::BatchOptions;
 use odradek_share_state::StateError;
 
-use super::queue::{ACCEPT, Queue, REJECT, RELEASE, RENEW, START};
+use super::queue::{ACCEPT, POSTPONE, Queue, REJECT, RELEASE, RENEW, START};
 use crate::{Acknowledgement, Acquired, Budget, ClosedBy, Demand, Letter, Limits, OldestDue, ShareError};
 
 #[test]
@@ -203,7 +203,6 @@ fn only_unsent_responses_cost_no_attempt() {
 
 #[test]
 fn a_postponed_job_lets_others_pass_and_keeps_its_only_attempt() {
-    const POSTPONE: i8 = 100;
     let (mut queue, a) = Queue::new(2);
     (queue.config.delivery_count_limit, queue.config.retry_backoff_ms) = (1, 60_000);
     queue.fetch(a, 1);

@@ -12,7 +12,7 @@ use odradek_model::{MonotonicTime, Offset, ShareGroupConfig, Timestamp};
 use odradek_share_state::{Loaded, Operation, ShareState, StateChange, Writer};
 
 use super::log::Log;
-use super::queue::{ACCEPT, REJECT, RELEASE, RENEW, START, default_config};
+use super::queue::{ACCEPT, POSTPONE, REJECT, RELEASE, RENEW, START, default_config};
 use crate::messages::{Attempt, Owner};
 use crate::partition::{Context, NextRead, SharePartition};
 use crate::planted::Planted;
@@ -59,6 +59,8 @@ struct Job {
     /// The worker whose acknowledgement counts even after the expiry of its lock. A last attempt has none.
     last_owner: Option<Owner>,
     deliveries: i16,
+    /// The deliveries that must not count as attempts.
+    postponements: i16,
     /// The last ACCEPT or REJECT that a leader took.
     outcome: Option<i8>,
     /// Writes that must end before that is answered.
@@ -216,6 +218,7 @@ impl<'a> World<'a> {
         let Ok(waits) = result else { return Ok(()) };
         job.lock = (kind == RENEW).then(|| (owner, self.now.after(2 * STEP_MS)));
         job.last_owner = job.last_owner.filter(|_| kind == RENEW);
+        job.postponements += i16::from(kind == POSTPONE);
         if kind == ACCEPT || kind == REJECT {
             (job.outcome, job.is_confirmed) = (Some(kind), !waits);
             job.awaited_writes = 1 + u8::from(self.write.is_some());
@@ -239,7 +242,8 @@ impl<'a> World<'a> {
         let letters = self.partition.due_letters(self.now);
         for offset in letters.iter().flat_map(|letter| letter.first..=letter.last) {
             let job = &mut self.jobs[offset as usize];
-            let is_exhausted = job.deliveries >= self.partition.config.delivery_count_limit && !job.is_confirmed;
+            let is_exhausted =
+                job.deliveries - job.postponements >= self.partition.config.delivery_count_limit && !job.is_confirmed;
             require(job.outcome == Some(REJECT) || is_exhausted, "a dead letter has no cause")?;
             job.has_letter |= succeeds;
         }
@@ -387,7 +391,11 @@ fn long_random_histories_are_correct() {
                 8..16 => STORE,
                 16..40 if !held.is_empty() => {
                     let (owner, offset) = held[random(held.len())];
-                    Event::Acknowledge(owner, offset, [ACCEPT, ACCEPT, ACCEPT, RELEASE, REJECT, RENEW][random(6)])
+                    Event::Acknowledge(
+                        owner,
+                        offset,
+                        [ACCEPT, ACCEPT, ACCEPT, RELEASE, REJECT, RENEW, POSTPONE][random(7)],
+                    )
                 }
                 _ => EVENTS[random(EVENTS.len())],
             };

@@ -17,6 +17,7 @@ pub(super) const ACCEPT: i8 = 1;
 pub(super) const RELEASE: i8 = 2;
 pub(super) const REJECT: i8 = 3;
 pub(super) const RENEW: i8 = 4;
+pub(super) const POSTPONE: i8 = 100;
 /// The wall clock at the start of a test.
 pub(super) const START: i64 = 1_000_000;
 
