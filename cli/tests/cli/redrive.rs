@@ -124,6 +124,9 @@ fn a_filter_neither_loses_nor_repeats_letters() {
     await_jobs(&dev, [0, 0, 0, 5]);
     assert_eq!(redrive(&dev, &["--filter=value:b", "--dry-run"])["notSelected"], 3);
     assert!(!dev.ok(&["topic", "list"]).contains("dlq.t.redriven"));
+    dev.ok(&["produce", "dlq.t.redriven", "--create", "--value=of an application"]);
+    assert_has(&dev.error(&["queue", "redrive", "q", "--filter=value:b", "--yes"]), "belong to an application");
+    dev.ok(&["topic", "delete", "dlq.t.redriven", "--yes"]);
     for (filter, sent) in [("value:b", 2), ("value:b", 0), ("value:1", 2), ("", 1), ("", 0)] {
         assert_eq!(redrive(&dev, &["--filter", filter])["redriven"], sent, "{filter}");
     }

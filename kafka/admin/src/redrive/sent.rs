@@ -71,7 +71,7 @@ impl SentLetters {
     fn replay(&mut self, key: &[u8], value: &[u8]) {
         let [key, value] = [key, value].map(|bytes| str::from_utf8(bytes).unwrap_or_default());
         let entry = key.split_once(' ').and_then(|(id, group)| Some((id.parse::<RecordId>().ok()?, group)));
-        self.is_foreign |= entry.is_none();
+        self.is_foreign |= entry.is_none() && !value.is_empty();
         let Some((id, _)) = entry.filter(|(_, group)| *group == self.group) else { return };
         self.entries.remove(&id);
         if let Some((timestamp, source_id)) = value.split_once(' ')
@@ -161,7 +161,9 @@ impl SentLetters {
         let new = NewTopic { name: self.topic.clone(), partitions: Some(1), replicas: None, settings };
         topic::create_if_missing(client, &new).await?;
         let settings = topic_settings(client, &topic_name(&self.topic)?).await.unwrap_or_default();
-        if self.is_foreign || value_of(&settings, "cleanup.policy").is_some_and(|policy| policy != "compact") {
+        let is_compacted = value_of(&settings, "cleanup.policy").is_none_or(|policy| policy.contains("compact"));
+        let has_own_entries = !self.entries.is_empty() || !self.unstored.is_empty();
+        if !has_own_entries && (self.is_foreign || !is_compacted) {
             return Err(Error::Conflict(format!(
                 "topic {} has other records or is not compacted, so it seems to belong to an application",
                 self.topic
