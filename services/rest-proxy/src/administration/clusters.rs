@@ -30,7 +30,6 @@ struct Cluster {
     broker_configs: Link,
     consumer_groups: Link,
     topics: Link,
-    /// Clients require this link. The proxy does not serve it.
     partition_reassignments: Link,
 }
 

@@ -4,17 +4,14 @@
 use schemars::JsonSchema;
 use serde::Serialize;
 
-use super::resource::{Link, List, Location, Resource, not_found, reply_list, route};
+use super::resource::{Link, List, Location, Resource, reply_list, route};
 use crate::call::{Call, Outcome};
-use crate::error::ApiError;
 use crate::metadata::find_topic;
 use crate::routes::Table;
 
 pub(super) fn routes(table: &mut Table) {
     route!(table, get "/topics/{topic}/partitions/-/reassignment", list_reassignments,
         "Lists the running reassignments of a topic, or for `-` those of all topics.".returns::<List<Reassignment>>());
-    route!(table, get "/topics/{topic}/partitions/{partition}/reassignment", get_reassignment,
-        "Describes the running reassignment of a partition.".returns::<Reassignment>());
 }
 
 #[derive(Serialize, JsonSchema)]
@@ -28,15 +25,14 @@ struct Reassignment {
     replicas: Link,
 }
 
-/// The reassignments of the topic in the path, or of all topics.
-async fn find(call: &Call, of_all_topics: bool) -> Result<impl Iterator<Item = Reassignment>, ApiError> {
-    let cluster = Location::of_cluster(call).await?;
+async fn list_reassignments(call: Call) -> Outcome {
+    let cluster = Location::of_cluster(&call).await?;
     let mut topics = call.caller.client().await?.reassignments().await?;
-    if !of_all_topics {
-        find_topic(call).await?;
+    if call.param("topic") != "-" {
+        find_topic(&call).await?;
         topics.retain(|topic| topic.name == call.param("topic"));
     }
-    Ok(topics.into_iter().flat_map(move |topic| {
+    let reassignments = topics.into_iter().flat_map(|topic| {
         let parent = cluster.child("topic", &topic.name);
         topic.partitions.into_iter().map(move |found| {
             let partition = parent.child("partition", &found.partition_index);
@@ -49,15 +45,6 @@ async fn find(call: &Call, of_all_topics: bool) -> Result<impl Iterator<Item = R
                 replicas: partition.join("replicas").link(),
             }
         })
-    }))
-}
-
-async fn list_reassignments(call: Call) -> Outcome {
-    reply_list(&call, "KafkaReassignmentList", find(&call, call.param("topic") == "-").await?)
-}
-
-async fn get_reassignment(call: Call) -> Outcome {
-    let index = call.partition()?;
-    let found = find(&call, false).await?.find(|one| one.partition_id == index);
-    call.reply(&found.ok_or_else(|| not_found(&format!("a reassignment of partition {index}")))?)
+    });
+    reply_list(&call, "KafkaReassignmentList", reassignments)
 }

@@ -117,6 +117,7 @@ struct Partition {
     #[serde(skip_serializing_if = "Option::is_none")]
     leader: Option<Link>,
     replicas: Link,
+    /// Clients require this link. The proxy does not serve it.
     reassignment: Link,
 }
 

@@ -165,8 +165,6 @@ fn a_dash_stands_for_all_brokers_topics_or_partitions() -> Result<()> {
     for topic in ["-", "t"] {
         assert_eq!(get(&format!("topics/{topic}/partitions/-/reassignment"))?["data"], json!([]));
     }
-    for path in ["t/partitions/0", "missing/partitions/-"] {
-        assert_eq!(api.call(&format!("GET {cluster}/topics/{path}/reassignment"), &Value::Null)?.0, 404);
-    }
+    assert_eq!(api.call(&format!("GET {cluster}/topics/missing/partitions/-/reassignment"), &Value::Null)?.0, 404);
     Ok(())
 }
