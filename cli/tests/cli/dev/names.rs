@@ -34,7 +34,7 @@ fn names_in_sources() -> Vec<String> {
 fn a_broker_restarts_with_topics_groups_and_users_that_are_named_like_its_files() {
     let root = tempfile::tempdir().unwrap();
     let [several, single] = ["several", "single"].map(|name| root.path().join(name).display().to_string());
-    let start = |data: &str, brokers| Dev::start(&["--data-dir", data, brokers, "--backup", ONE_OFFSETS_PARTITION]);
+    let start = |data: &str, brokers| Dev::start(&["--data-dir", data, brokers, "--all-topics", ONE_OFFSETS_PARTITION]);
     for (data, brokers) in [(&several, "--brokers=2"), (&single, "--brokers=1")] {
         assert_eq!(start(data, brokers).stop(), Some(0));
     }

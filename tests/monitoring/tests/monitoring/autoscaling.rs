@@ -58,6 +58,7 @@ pub(crate) fn expect_true_number_of_jobs(prometheus: &Prometheus, bootstrap: &st
     write_and_count(12)?;
     prometheus.expect_data(r#"count(odradek_share_waiting_records{group="mailers"}) > 1"#)?;
     odradek("topic delete mailers --yes")?;
-    odradek("topic create mailers --partitions 5")?;
-    write_and_count(5)
+    odradek("topic create mailers --partitions 13")?;
+    // No sum of outdated series reaches this number.
+    write_and_count(13)
 }
