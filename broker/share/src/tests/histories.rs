@@ -61,6 +61,8 @@ struct Job {
     deliveries: i16,
     /// The deliveries that must not count as attempts.
     postponements: i16,
+    /// Their number when the leader last had nothing to write. A failover may lose the later ones.
+    stored_postponements: i16,
     /// The last ACCEPT or REJECT that a leader took.
     outcome: Option<i8>,
     /// Writes that must end before that is answered.
@@ -152,6 +154,7 @@ impl<'a> World<'a> {
                 self.write = None;
                 for job in &mut self.jobs {
                     (job.lock, job.last_owner, job.awaited_writes) = (None, None, 0);
+                    job.postponements = job.stored_postponements;
                 }
             }
         }
@@ -161,6 +164,11 @@ impl<'a> World<'a> {
         {
             require(change.is_valid(), "a write is invalid")?;
             self.write = Some(change);
+        }
+        if self.write.is_none() {
+            for job in &mut self.jobs {
+                job.stored_postponements = job.postponements;
+            }
         }
         Ok(())
     }
