@@ -80,6 +80,9 @@ pub enum ControllerError {
     /// No reply within the timeout. The command may still be executed.
     #[error("the controller timed out")]
     TimedOut,
+    /// The command was executed, but this unfenced broker may still act on older metadata.
+    #[error("the controller has executed the request, but broker {0} has not applied the metadata yet; retry")]
+    NotApplied(BrokerId),
 }
 
 fn newest(controller: Option<BrokerId>, epoch: ControllerEpoch) -> String {

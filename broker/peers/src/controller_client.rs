@@ -396,7 +396,9 @@ fn unavailable<T>(error: &ControllerError) -> Attempt<T> {
     match error {
         ControllerError::Busy | ControllerError::Stopped => Attempt::NotExecuted(why, None),
         // This broker may have been the controller when it accepted the command.
-        ControllerError::NotController { .. } | ControllerError::TimedOut => Attempt::Unknown(why),
+        ControllerError::NotController { .. } | ControllerError::TimedOut | ControllerError::NotApplied(_) => {
+            Attempt::Unknown(why)
+        }
     }
 }
 

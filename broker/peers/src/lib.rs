@@ -76,6 +76,8 @@ pub enum PeerLane {
     Leadership,
     /// Liveness checks.
     Liveness,
+    /// Questions about how much of the metadata another broker has stored or applied.
+    MetadataProgress,
     /// Verifications (KIP-890) that partitions request from a transaction coordinator.
     Transactions(u8),
     /// Markers of a transaction coordinator.
@@ -123,6 +125,7 @@ impl PeerLane {
             | Self::Control
             | Self::Leadership
             | Self::Liveness
+            | Self::MetadataProgress
             | Self::Transactions(_)
             | Self::Markers
             | Self::Admin

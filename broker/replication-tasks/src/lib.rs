@@ -13,6 +13,7 @@
 //! - [`load`] averages the traffic of each partition.
 //!
 //! This crate must not depend on sockets or on clients' requests. It reaches other brokers through traits.
+mod deletion_gate;
 pub mod events;
 pub mod folder;
 pub mod load;
@@ -32,6 +33,7 @@ mod scrubber;
 mod traffic;
 mod worklists;
 
+pub use deletion_gate::MetadataBarrier;
 pub use metadata_cache::{APPLY_TIMEOUT, MetadataCache};
 pub use odradek_replication::RepairState;
 pub use odradek_replication::jobs::{DamageReport, DamagedReplica};

@@ -12,6 +12,7 @@ use odradek_replication::jobs::{Compaction, CompactionProgress, LogCleaner};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
+use crate::deletion_gate::{DeletionGate, DeletionPermit};
 use crate::events::{self, ReplicaEvent};
 use crate::metrics::ReplicaMetrics;
 use crate::replica::Replica;
@@ -24,6 +25,7 @@ const RETRY_MS: i64 = 600_000;
 #[derive(Debug)]
 pub(crate) struct CleanerTask {
     replicas: Arc<Replicas>,
+    gate: Arc<DeletionGate>,
     settings: BrokerSettings,
     metrics: Arc<ReplicaMetrics>,
     hash_secret: [u64; 2],
@@ -36,6 +38,7 @@ impl CleanerTask {
     /// A cleaner of these replicas.
     pub(crate) fn new(
         replicas: Arc<Replicas>,
+        gate: Arc<DeletionGate>,
         settings: BrokerSettings,
         metrics: Arc<ReplicaMetrics>,
         hash_secret: [u64; 2],
@@ -43,6 +46,7 @@ impl CleanerTask {
     ) -> Self {
         Self {
             replicas,
+            gate,
             settings,
             metrics,
             hash_secret,
@@ -88,8 +92,10 @@ impl CleanerTask {
             if stopping.is_cancelled() {
                 return;
             }
-            while let Some(compaction) = self.start_pass().await {
-                self.run_pass(compaction, &stopping).await;
+            while let Some(permit) = stopping.run_until_cancelled(self.gate.permit()).await
+                && let Some(compaction) = self.start_pass(permit).await
+            {
+                self.run_pass(compaction, permit, &stopping).await;
                 if stopping.is_cancelled() {
                     return;
                 }
@@ -107,17 +113,20 @@ impl CleanerTask {
         done
     }
 
-    async fn start_pass(&mut self) -> Option<Compaction<Replica>> {
+    async fn start_pass(&mut self, permit: DeletionPermit) -> Option<Compaction<Replica>> {
         let options = self.options();
         let (compaction, survey) = self
             .run_blocking(move |cleaner, mut replicas| {
+                if !permit.is_valid(&*replicas.clock) {
+                    return None;
+                }
                 let (compaction, survey) = cleaner.start_pass(&mut replicas, options);
                 events::report(|| {
                     compaction.as_ref().map(|started| ReplicaEvent::CompactionStarted(started.replica.key()))
                 });
-                (compaction, survey)
+                Some((compaction, survey))
             })
-            .await;
+            .await?;
         let metrics = &self.metrics.log_cleaner;
         metrics.failures.inc_by(survey.failures as u64);
         metrics.max_dirty_percent.set((100.0 * survey.max_dirty_ratio) as i64);
@@ -128,11 +137,20 @@ impl CleanerTask {
     }
 
     /// Runs a pass to its end, at the limited rate.
-    async fn run_pass(&mut self, mut compaction: Compaction<Replica>, stopping: &CancellationToken) {
+    async fn run_pass(
+        &mut self,
+        mut compaction: Compaction<Replica>,
+        mut permit: DeletionPermit,
+        stopping: &CancellationToken,
+    ) {
         let started = Instant::now();
         let mut next_step = started;
         let (replica, mut counted) = (Arc::clone(&compaction.replica), compaction.pass.stats());
         while !stopping.is_cancelled() {
+            if !permit.is_valid(&*self.replicas.clock) {
+                let Some(renewed) = stopping.run_until_cancelled(self.gate.permit()).await else { break };
+                permit = renewed;
+            }
             let progress;
             (progress, compaction) = self
                 .run_blocking(move |cleaner, mut replicas| {

@@ -32,6 +32,7 @@ use self::creations::DeferredCreations;
 pub use self::creations::LOGS_PER_CREATION_STEP;
 use self::metadata_applier::Applier;
 use self::shortages::Shortages;
+use crate::deletion_gate::{DeletionGate, MetadataBarrier};
 use crate::events::{self, ReplicaEvent};
 use crate::folder::{FolderReplicas as _, ReplicaFolder, Strays};
 use crate::load::LoadMeter;
@@ -270,10 +271,12 @@ impl ReplicaManager {
     }
 
     /// Starts the periodic tasks: compaction, retention, checkpoints, fsyncs.
-    pub fn spawn_tasks(&self, tasks: &TaskTracker, stopping: &CancellationToken) {
+    pub fn spawn_tasks(&self, barrier: Arc<dyn MetadataBarrier>, tasks: &TaskTracker, stopping: &CancellationToken) {
+        let gate = Arc::new(DeletionGate::new(barrier, Arc::clone(&self.replicas)));
         let hash_secret = [self.random.number(), self.random.number()];
         let cleaner = CleanerTask::new(
             Arc::clone(&self.replicas),
+            Arc::clone(&gate),
             self.settings.clone(),
             Arc::clone(&self.metrics),
             hash_secret,
@@ -300,9 +303,8 @@ impl ReplicaManager {
         if let Some(ms) = self.settings.configured_number("producer.id.expiration.check.interval.ms") {
             retention_interval = retention_interval.min(Duration::from_millis(ms.unsigned_abs()));
         }
-        self.schedule(tasks, stopping, retention_interval, |replicas| {
-            replicas.apply_retention(replicas.clock.now_ms());
-        });
+        let retention = tasks.track_future(gate.run_retention(retention_interval, stopping.clone()));
+        self.replica_context.failure.spawn(&self.runtime, "retention", retention);
         let (failure, stop) = (Arc::clone(&self.replica_context.failure), stopping.clone());
         self.schedule(tasks, stopping, IDLE_FILE_INTERVAL, move |replicas| {
             if let Err(error) = replicas.folder.cache().close_idle_files(&|| stop.is_cancelled()) {

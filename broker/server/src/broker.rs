@@ -316,7 +316,7 @@ impl Broker {
     pub fn spawn_tasks(self: &Arc<Self>, tasks: &TaskTracker, stopping: &CancellationToken) {
         let Platform { failure, runtime, .. } = &self.platform;
         self.start_replication(tasks, stopping);
-        self.replica_manager.spawn_tasks(tasks, stopping);
+        self.replica_manager.spawn_tasks(Arc::clone(&self.cluster) as _, tasks, stopping);
         if let Some(tiering) = &self.tiering {
             tiering.set_offset_lowering(Arc::new(OffsetLowering(Arc::clone(&self.groups.coordinators))));
             tiering.spawn_tasks(tasks, stopping);

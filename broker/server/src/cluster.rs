@@ -6,11 +6,13 @@
 //!
 //! - `handover` notices that a request failed because this broker has stopped being the controller.
 //! - `lost_leaders` delays responses that name leaders until those leaders can serve requests.
+//! - `metadata_lag` waits until all brokers have applied a change, and lets this broker catch up with the voters.
 //! - `reconnections` makes clients reconnect after a broker has become silent.
 //! - `view` describes the state of the cluster, and `partition_health` counts the partitions that lack a leader or replicas.
 //! - `stop_check` asks the controller whether a broker may stop.
 pub(crate) mod handover;
 mod lost_leaders;
+mod metadata_lag;
 mod partition_health;
 mod reconnections;
 mod stop_check;
@@ -19,7 +21,7 @@ mod view;
 use std::sync::Arc;
 
 use odradek_metadata::{BrokerSettings, Image, TypedCommand};
-use odradek_model::{BrokerId, ClusterId, MonotonicTime, Principal, TopicId};
+use odradek_model::{BrokerId, ClusterId, MonotonicTime, Planted, Principal, TopicId};
 use odradek_net::Flow;
 use odradek_peers::controller::{ControllerError, ControllerHandle};
 use odradek_peers::{ControllerClient, Peers};
@@ -31,6 +33,7 @@ use tokio::runtime::Handle;
 pub(crate) use self::lost_leaders::TopicSelection;
 use self::partition_health::HealthCache;
 use self::reconnections::Reconnections;
+use crate::planted::PlantedBug;
 
 /// The kind of principal of a broker's own requests. Clients authenticate as users only.
 pub(crate) const BROKER_PRINCIPAL_KIND: &str = "Broker";
@@ -57,6 +60,7 @@ pub struct Cluster {
     replica_manager: Arc<ReplicaManager>,
     failure: Arc<FatalFailure>,
     runtime: Handle,
+    planted: Planted<PlantedBug>,
 }
 
 /// What a [`Cluster`] needs from the rest of the broker.
@@ -87,6 +91,7 @@ impl Cluster {
             replica_manager,
             failure,
             runtime,
+            planted: Planted::default(),
         }
     }
 

@@ -68,7 +68,9 @@ pub(crate) fn group_code(error: Option<GroupError>) -> i16 {
 pub(crate) fn controller_code(error: &ControllerError) -> ErrorCode {
     match error {
         ControllerError::NotController { .. } | ControllerError::Stopped => ErrorCode::NotController,
-        ControllerError::Busy | ControllerError::TimedOut => ErrorCode::RequestTimedOut,
+        ControllerError::Busy | ControllerError::TimedOut | ControllerError::NotApplied(_) => {
+            ErrorCode::RequestTimedOut
+        }
     }
 }
 

@@ -12,4 +12,10 @@ pub enum PlantedBug {
     ClientsDuringRestore,
     /// The fetches of followers count as load, so that the copy of a partition makes its leader look busy.
     CopiesCountedAsLoad,
+    /// A change of settings is acknowledged as soon as the controller's broker has applied it.
+    AcknowledgedBeforeApplied,
+    /// Retention and compaction trust the broker's own metadata, however old it is.
+    DeletesWithoutCatchingUp,
+    /// A share coordinator stores the decisions of a broker although it knows that the broker no longer leads the partition.
+    DeposedLeaderStoresState,
 }

@@ -22,7 +22,7 @@ pub enum CleaningState {
     Running,
     /// The pass is complete.
     Complete,
-    /// The log was truncated or found damaged meanwhile, or the pass has failed. Drop it.
+    /// The log was truncated or found damaged meanwhile, its compaction settings have changed, or the pass has failed. Drop it.
     Abandoned,
 }
 
@@ -37,7 +37,9 @@ impl Log {
     /// Fails if the log is read-only, or on an I/O error, which may make it read-only ([`Log::has_failed`]).
     pub fn commit_cleaning(&mut self, pass: &mut CleaningPass) -> Result<CleaningState, LogError> {
         self.check_writable()?;
-        if self.truncations != pass.truncations || self.shared.is_damaged() {
+        // The new settings may keep records that the pass has dropped.
+        let has_new_settings = self.settings.compaction != pass.settings.compaction;
+        if has_new_settings || self.truncations != pass.truncations || self.shared.is_damaged() {
             return Ok(CleaningState::Abandoned);
         }
         match std::mem::replace(&mut pass.phase, Phase::Failed) {

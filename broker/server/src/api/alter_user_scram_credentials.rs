@@ -11,7 +11,7 @@ use odradek_wire::messages::{
     ScramCredentialUpsertion,
 };
 
-use super::{ApiError, cluster_authorization_failed, execute};
+use super::{ApiError, cluster_authorization_failed, execute_everywhere};
 use crate::authorization::{Access, Authorization, Authorize};
 use crate::broker::Broker;
 use crate::error_table::alter_scram_credentials_code;
@@ -47,7 +47,7 @@ pub(crate) fn handle(
     HandlerOutcome::pending(async move {
         let users: BTreeSet<String> = changes.iter().map(|change| change.user.clone()).collect();
         let command = AlterScramCredentials { changes };
-        let results: Vec<_> = match execute(&broker, client, command).await {
+        let results: Vec<_> = match execute_everywhere(&broker, client, command).await {
             Ok(outcomes) => outcomes
                 .into_iter()
                 .map(|(user, outcome)| {

@@ -99,7 +99,7 @@ pub(crate) fn handle(
     let client = Some(context.client());
     HandlerOutcome::pending(async move {
         let mut responses = invalid;
-        match broker.cluster.execute(client, DeleteTopics { topics }).await {
+        match broker.cluster.execute_unrepeatable(client, DeleteTopics { topics }).await {
             Ok(outcomes) => {
                 responses.extend(outcomes.into_iter().map(|(reference, outcome)| result(&reference, &outcome)));
             }

@@ -148,6 +148,12 @@ async fn execute<C: TypedCommand>(broker: &Broker, client: Flow, command: C) -> 
     broker.cluster.execute(Some(client), command).await.map_err(|error| (controller_code(&error), error.to_string()))
 }
 
+/// Like [`execute`], but also fails unless all unfenced brokers have applied the change.
+async fn execute_everywhere<C: TypedCommand>(broker: &Broker, client: Flow, command: C) -> Result<C::Reply, ApiError> {
+    let outcome = broker.cluster.execute_everywhere(Some(client), command).await;
+    outcome.map(|committed| committed.reply).map_err(|error| (controller_code(&error), error.to_string()))
+}
+
 /// Sends the valid items of a request to the controller, as one command. Returns the outcome of each item in the order
 /// of the request. `outcomes` reads those of the valid items from the reply.
 async fn execute_valid<T, C: TypedCommand, R>(
@@ -164,7 +170,7 @@ async fn execute_valid<T, C: TypedCommand, R>(
     let outcomes = if count == 0 {
         Vec::new()
     } else {
-        match execute(broker, client, command(valid)).await {
+        match execute_everywhere(broker, client, command(valid)).await {
             Ok(reply) => outcomes(reply),
             Err(error) => std::iter::repeat_with(|| Err(error.clone())).take(count).collect(),
         }

@@ -10,6 +10,7 @@ use odradek_platform::health::{Phase, VitalThread};
 use odradek_replication::MetadataDelta;
 
 use super::Broker;
+use crate::queues::leader::apply_group_settings;
 use crate::restore::rules_out_restore;
 
 /// Dynamic broker settings, of one broker or of all.
@@ -95,6 +96,10 @@ impl Broker {
                 }
             }
             self.groups.coordinators.topics_deleted(&deleted);
+        }
+        if image.group_settings_changed_since(&before) {
+            let _runtime = self.platform.runtime.enter();
+            apply_group_settings(&self.queues);
         }
         self.replicas.metadata.set_applied(image.end_offset());
         self.platform.health.end_steps(VitalThread::MetadataPublisher);

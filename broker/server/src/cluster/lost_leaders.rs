@@ -115,7 +115,7 @@ impl Cluster {
         let (mut applied, mut losses) = (self.metadata.applied(), self.peers.losses());
         loop {
             let image = self.image();
-            self.check_leaders(&image, of, Instant::now()).await;
+            self.check_brokers(&image, self.remote_leaders(&image, of), Instant::now()).await;
             let lost = self.lost_leaders(&image, of);
             let Some(until) = lost.iter().map(|(_, began_at)| *began_at + MAX_FAILOVER_WAIT).max() else {
                 return image;
@@ -134,7 +134,7 @@ impl Cluster {
         }
     }
 
-    /// Executes a command that creates partitions. Returns when the reply is committed and the leaders have applied it,
+    /// Executes a command that creates partitions. Returns when the reply is committed and the brokers have applied it,
     /// so that clients can write at once. Waits for them at most `timeout_ms` and [`MAX_CREATION_WAIT`].
     ///
     /// # Errors
@@ -159,7 +159,8 @@ impl Cluster {
             let created: Vec<_> = created.filter_map(|(name, _)| image.topic(name).cloned()).collect();
             // In both cases the topics exist after the deadline, and clients retry until the leaders have the logs.
             _ = timeout_at(local_deadline, self.await_local_logs(&created)).await;
-            self.check_leaders(&image, &topics, deadline).await;
+            // Coordinators store topic ids and start offsets, so they have to know the partitions too.
+            self.check_brokers(&image, self.unfenced_peers(&image), deadline).await;
             if topics.partitions(&image) > LOGS_PER_CREATION_STEP {
                 _ = timeout_at(deadline, self.await_remote_logs(&created)).await;
             }
@@ -197,13 +198,13 @@ impl Cluster {
         }
     }
 
-    /// Checks all leaders of these topics at the same time. Repeats the check of a live leader until it has applied the
+    /// Checks these brokers at the same time. Repeats the check of a live broker until it has applied the
     /// image, or until the deadline.
-    async fn check_leaders(&self, image: &Image, of: &TopicSelection, deadline: Instant) {
+    async fn check_brokers(&self, image: &Image, brokers: BTreeSet<BrokerId>, deadline: Instant) {
         let mut checks = TaskSet::default();
-        for leader in self.remote_leaders(image, of) {
+        for broker in brokers {
             let (peers, end) = (Arc::clone(&self.peers), image.end_offset());
-            checks.spawn(async move { while !peers.check_alive(leader, end).await && Instant::now() < deadline {} });
+            checks.spawn(async move { while !peers.check_alive(broker, end).await && Instant::now() < deadline {} });
         }
         checks.join_all().await;
     }

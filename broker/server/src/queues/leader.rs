@@ -24,7 +24,7 @@ use tokio::time::{Instant, timeout_at};
 pub(crate) use self::dead_letters::append_dead_letters;
 pub(crate) use self::driver::{Driver, LedLog, Subscription, group_config};
 pub(super) use self::tasks::spawn_tasks;
-pub(crate) use self::tasks::{holds_jobs, watch_connection};
+pub(crate) use self::tasks::{apply_group_settings, holds_jobs, watch_connection};
 use super::Queues;
 use super::client::{TIMEOUT, preview};
 use crate::error_table::share_code;

@@ -34,6 +34,9 @@ pub struct ConfirmLeadershipResponse {
     /// Whether the broker has not applied the requested metadata yet.
     #[wire(tag = 0, tagged = "0+")]
     pub is_behind: bool,
+    /// End offset of the broker's metadata log, including records that it does not know to be committed.
+    #[wire(tag = 1, tagged = "0+")]
+    pub metadata_log_end: i64,
 }
 
 /// Leader epoch of a replica.

@@ -85,6 +85,8 @@ enum Next {
 struct Pass<'a> {
     fetch: &'a Fetch,
     config: Arc<ShareGroupConfig>,
+    /// The end of the metadata that `config` is known to reflect.
+    metadata_end: Offset,
     demand: Demand,
     subscription: Subscription<'a>,
     /// While `min_bytes` are awaited, those that are missing. The pass then only measures, and locks nothing.
@@ -104,6 +106,7 @@ impl Fetch {
         // Kept over the pause, after which the failed load may be in progress again.
         let mut failures = Vec::new();
         loop {
+            let metadata_end = broker.image().end_offset();
             let (config, is_last) = (group_config(&broker.queues, &self.session.group), Instant::now() >= deadline);
             let result = Acquisition { lock_duration_ms: config.record_lock_duration_ms, ..Acquisition::default() };
             // A broker that stops, or a connection that closes, could not take the acknowledgements.
@@ -117,6 +120,7 @@ impl Fetch {
                 fetch: self,
                 demand: Demand::new(self.max_records, self.is_record_limit || config.is_record_limit),
                 config,
+                metadata_end,
                 subscription: Subscription::new(self.session.driver()),
                 missing_bytes: (measures && !is_last).then_some(self.min_bytes),
                 read_bytes: 0,
@@ -181,6 +185,11 @@ impl Pass<'_> {
     async fn visit(&mut self, partition: TopicIdPartition) -> Result<(), Failure> {
         let Fetch { session, account, max_bytes, max_records, .. } = self.fetch;
         let (broker, key) = (&session.broker, session.key(partition));
+        // A pass may have waited for the disk, and must not bring older settings back to the share partition.
+        let metadata_end = broker.image().end_offset();
+        if metadata_end != self.metadata_end {
+            (self.metadata_end, self.config) = (metadata_end, group_config(&broker.queues, &session.group));
+        }
         let log = LedLog::new(session.replica(partition)?, &self.config)?;
         let bounds = log.bounds();
         self.ends.push((Arc::clone(&log.replica), bounds.end, log.isolation));

@@ -202,6 +202,6 @@ fn unavailable(error: &ControllerError) -> ControllerResponseHeader {
         },
         ControllerError::Stopped => failed(ErrorCode::NotController),
         ControllerError::Busy => failed(ErrorCode::ThrottlingQuotaExceeded),
-        ControllerError::TimedOut => failed(ErrorCode::RequestTimedOut),
+        ControllerError::TimedOut | ControllerError::NotApplied(_) => failed(ErrorCode::RequestTimedOut),
     }
 }

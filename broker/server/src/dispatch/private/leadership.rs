@@ -29,7 +29,8 @@ pub(super) fn confirm(broker: &Arc<Broker>, request: PrivateRequest<'_>) -> Resu
         let leader_epoch = replica.known_leader_epoch()?;
         Some(KnownLeadership { topic_id: requested.topic_id, partition: requested.partition, leader_epoch })
     });
-    let mut response = ConfirmLeadershipResponse { partitions: epochs.collect(), is_behind: false };
+    let metadata_log_end = broker.cluster.controller.status().borrow().log_end;
+    let mut response = ConfirmLeadershipResponse { partitions: epochs.collect(), is_behind: false, metadata_log_end };
     if *broker.replicas.metadata.applied().borrow() >= requested.metadata_end {
         return Ok(StartedRequest::Complete(RequestOutcome::Reply(reply(header, &response)?)));
     }

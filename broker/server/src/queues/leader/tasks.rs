@@ -53,20 +53,33 @@ async fn follow_metadata(queues: Arc<Queues>) {
     let (mut applied, drivers) = (queues.replicas.metadata.applied(), Driver::all(&queues).collect::<Vec<_>>());
     while applied.changed().await.is_ok() {
         for driver in &drivers {
-            let mut configs = HashMap::new();
-            driver.call(|leader, now| {
-                leader.refresh(now, |key| {
-                    let view = queues.replicas.replica(key.partition)?.view(None).ok()?;
-                    let config = configs.entry(Arc::clone(&key.group));
-                    Some((view.leader_epoch(), Arc::clone(config.or_insert_with(|| group_config(&queues, &key.group)))))
-                });
-            });
-            if !configs.is_empty() {
+            if refresh(&queues, *driver) {
                 yield_now().await;
             }
         }
         sleep(REFRESH_PAUSE).await;
     }
+}
+
+/// Gives all share partitions their current settings at once. A lock that expires would otherwise use the old delivery limit and
+/// dead letter topic until the next refresh.
+pub(crate) fn apply_group_settings(queues: &Arc<Queues>) {
+    for driver in Driver::all(queues) {
+        refresh(queues, driver);
+    }
+}
+
+/// Passes the leader epochs and settings to one shard. Returns whether this broker leads any of its share partitions.
+fn refresh(queues: &Queues, driver: Driver<'_>) -> bool {
+    let mut configs = HashMap::new();
+    driver.call(|leader, now| {
+        leader.refresh(now, |key| {
+            let view = queues.replicas.replica(key.partition)?.view(None).ok()?;
+            let config = configs.entry(Arc::clone(&key.group));
+            Some((view.leader_epoch(), Arc::clone(config.or_insert_with(|| group_config(queues, &key.group)))))
+        });
+    });
+    !configs.is_empty()
 }
 
 /// Closes the sessions of a connection when it ends. To be called after a request has used a session.

@@ -1,0 +1,165 @@
+// SPDX-License-Identifier: Apache-2.0
+//! Makes sure that an acknowledged change is in force, although each broker applies the metadata at its own pace
+//! (docs/decisions/0041-an-acknowledged-change-is-in-force.md).
+//!
+//! The controller acknowledges a change only once all unfenced brokers have applied it. A fenced broker may still lack the
+//! change, so each broker also catches up with the voters before it deletes records.
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use odradek_metadata::{Image, TypedCommand};
+use odradek_model::{BrokerId, Offset};
+use odradek_net::Flow;
+use odradek_peers::controller::{CommittedReply, ControllerError};
+use odradek_peers::{PeerError, PeerLane, Peers};
+use odradek_platform::task_set::TaskSet;
+use odradek_replication_tasks::replication::ResponseFuture;
+use odradek_replication_tasks::{MetadataBarrier, MetadataCache};
+use odradek_wire::private::{ConfirmLeadershipRequest, ConfirmLeadershipResponse};
+use tokio::sync::mpsc;
+use tokio::time::{Instant, sleep};
+
+use super::{Cluster, handover};
+use crate::planted::PlantedBug;
+
+/// How long a change waits for the brokers. A dead broker is fenced within 6 s, and a forwarded request times out after 15 s.
+const PROPAGATION_TIMEOUT: Duration = Duration::from_secs(10);
+/// A broker responds within a round trip, or after 50 ms if it is behind.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(1);
+/// About the time in which the controller fences a broker that refuses connections.
+const RETRY_BACK_OFF: Duration = Duration::from_millis(25);
+/// How long a catch-up waits for this broker. Together with a request, this stays within the lifetime of a deletion permit.
+const CATCH_UP_TIMEOUT: Duration = Duration::from_millis(1_500);
+
+impl Cluster {
+    /// Executes a change on the controller in this process. Returns once every unfenced broker has applied it.
+    ///
+    /// # Errors
+    /// Fails in the same cases as [`Self::execute`], and with [`ControllerError::NotApplied`] if a broker stays behind. A retry
+    /// waits again, even though it changes nothing.
+    pub async fn execute_everywhere<C: TypedCommand>(
+        &self,
+        client: Option<Flow>,
+        command: C,
+    ) -> Result<CommittedReply<C::Reply>, ControllerError> {
+        let committed = self.controller.execute_for(client, command).await.inspect_err(handover::note)?;
+        self.await_all_brokers(committed.end).await.map_err(ControllerError::NotApplied)?;
+        Ok(committed)
+    }
+
+    /// Like [`Self::execute_everywhere`], but succeeds even if a broker stays behind. This is for commands whose retry would
+    /// fail, such as the deletion of a topic.
+    pub(crate) async fn execute_unrepeatable<C: TypedCommand>(
+        &self,
+        client: Option<Flow>,
+        command: C,
+    ) -> Result<C::Reply, ControllerError> {
+        let committed = self.controller.execute_for(client, command).await.inspect_err(handover::note)?;
+        if let Err(broker) = self.await_all_brokers(committed.end).await {
+            tracing::warn!(%broker, end = committed.end, "metadata not applied in time; responding anyway");
+        }
+        Ok(committed.reply)
+    }
+
+    /// The other brokers that are not fenced.
+    pub(super) fn unfenced_peers(&self, image: &Image) -> BTreeSet<BrokerId> {
+        image.brokers().filter(|broker| !broker.fenced && broker.id != self.broker_id).map(|broker| broker.id).collect()
+    }
+
+    /// Waits until all unfenced brokers have applied the metadata below `end`, and know that the other brokers are fenced. The
+    /// error names a broker that is behind.
+    async fn await_all_brokers(&self, end: Offset) -> Result<(), BrokerId> {
+        let deadline = Instant::now() + PROPAGATION_TIMEOUT;
+        if !self.metadata.applies_within(end, PROPAGATION_TIMEOUT).await {
+            return Err(self.broker_id);
+        }
+        if self.planted.has(PlantedBug::AcknowledgedBeforeApplied) {
+            return Ok(());
+        }
+        loop {
+            let (image, mut waits) = (self.image(), TaskSet::default());
+            for broker in self.unfenced_peers(&image) {
+                let (peers, metadata) = (Arc::clone(&self.peers), Arc::clone(&self.metadata));
+                waits.spawn(await_broker(peers, metadata, broker, image.end_offset(), deadline));
+            }
+            let mut outcome = Ok(());
+            while let Some(ended) = waits.join_next().await {
+                outcome = outcome.and(ended.expect("the wait for a broker does not panic"));
+            }
+            // A broker that was fenced meanwhile can commit records until the others know that, so they are asked again.
+            if outcome.is_ok() || Instant::now() >= deadline {
+                return outcome;
+            }
+        }
+    }
+
+    /// An offset that is not below the end of the committed metadata. Every majority of the voters stores all committed
+    /// records. The controller's word would not do, since a controller may have been replaced without knowing it.
+    async fn read_metadata_end(&self) -> Result<Offset, String> {
+        let (status, applied_end) = (self.controller.status().borrow().clone(), self.image().end_offset());
+        let others: Vec<_> = status.voters.iter().copied().filter(|voter| *voter != self.broker_id).collect();
+        if others.is_empty() {
+            return Ok(status.log_end);
+        }
+        let needed = status.voters.len() / 2 + usize::from(!status.voters.contains(&self.broker_id));
+        let (sender, mut log_ends) = mpsc::channel(others.len());
+        for voter in others {
+            let (peers, sender) = (Arc::clone(&self.peers), sender.clone());
+            // The slower requests run to their end, since cancelling one would close its connection.
+            self.failure.spawn(&self.runtime, "request for the end of the metadata", async move {
+                // A voter with a shorter log may have lost records that it has acknowledged.
+                if let Ok(response) = ask(&peers, voter, 0).await
+                    && response.metadata_log_end >= applied_end
+                {
+                    _ = sender.try_send(response.metadata_log_end);
+                }
+            });
+        }
+        drop(sender);
+        let mut end = status.log_end;
+        for _ in 0..needed {
+            end = end.max(log_ends.recv().await.ok_or("no majority of the voters responds")?);
+        }
+        Ok(end)
+    }
+}
+
+impl MetadataBarrier for Cluster {
+    fn catch_up(&self) -> ResponseFuture<'_, (), String> {
+        Box::pin(async move {
+            if self.planted.has(PlantedBug::DeletesWithoutCatchingUp) {
+                return Ok(());
+            }
+            let end = self.read_metadata_end().await?;
+            let is_applied = self.metadata.applies_within(end, CATCH_UP_TIMEOUT).await;
+            is_applied
+                .then_some(())
+                .ok_or_else(|| format!("this broker has not applied the metadata up to offset {end}"))
+        })
+    }
+}
+
+/// Waits until the broker has applied the metadata below `end`. Fails at the deadline, or once the broker is fenced.
+async fn await_broker(
+    peers: Arc<Peers>,
+    metadata: Arc<MetadataCache>,
+    broker: BrokerId,
+    end: Offset,
+    deadline: Instant,
+) -> Result<(), BrokerId> {
+    while Instant::now() < deadline && metadata.image().broker(broker).is_some_and(|broker| !broker.fenced) {
+        match ask(&peers, broker, end).await {
+            Ok(response) if response.is_behind => {}
+            // The address comes with the registration. A broker without a private listener cannot fetch metadata or serve clients.
+            Ok(_) | Err(PeerError::NoAddress(_)) => return Ok(()),
+            Err(_) => sleep(RETRY_BACK_OFF).await,
+        }
+    }
+    Err(broker)
+}
+
+async fn ask(peers: &Peers, broker: BrokerId, metadata_end: Offset) -> Result<ConfirmLeadershipResponse, PeerError> {
+    let request = ConfirmLeadershipRequest { partitions: Vec::new(), metadata_end };
+    peers.call(broker, PeerLane::MetadataProgress, &request, REQUEST_TIMEOUT).await
+}
