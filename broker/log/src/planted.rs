@@ -51,6 +51,8 @@ pub enum PlantedBug {
     RetiredFileReopened,
     /// A start takes a lost segment for a gap of compaction, or for one that retention has deleted.
     LostSegmentIsGap,
+    /// A read trusts a header that says that its batch ends beyond the readable offsets, and returns no records.
+    LastOffsetTrusted,
     /// A start trusts any index of aborted transactions that it can decode, and takes a missing one for empty.
     AbortedIndexTrusted,
     /// Segments are deleted without storing the log start offset first.

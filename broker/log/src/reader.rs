@@ -12,6 +12,7 @@ use crate::directory::LogDirectory;
 use crate::disk_access::{DiskAccess, ReadOnlyFile};
 use crate::error::ReadError;
 use crate::index::SegmentIndexes;
+use crate::planted::PlantedBug;
 use crate::read_guard::ReadGuard;
 use crate::scan::{BatchScanner, ScanError};
 use crate::segment::{ActiveParts, Segment};
@@ -502,12 +503,20 @@ impl LogReader {
             Ok(BatchHeader::parse(&header).ok())
         };
         order.check(&first, position, |at| header_at(&bytes, at)).map_err(|error| segment.damaged(position, error))?;
+        // Callers take an empty slice to mean that there is no record below `up_to`, so a header alone must not cause one.
+        let is_beyond = first.next_offset() > up_to;
+        let needs_proof = is_beyond && first.base_offset < up_to;
+        let needs_proof = needs_proof && !self.shared.directory.planted.has(PlantedBug::LastOffsetTrusted);
+        let gap = order.next_offset..first.base_offset;
+        if is_beyond {
+            verify_gap(gap.clone())?;
+        }
         if first.size_bytes() > bytes.len() || first.size_bytes() > max_bytes {
             if first.size_bytes() > left {
                 let error = BatchError::Incomplete { needed: first.size_bytes(), available: left };
                 return Err(segment.damaged(position, ScanError::Batch(error)));
             }
-            if !min_one_batch || first.next_offset() > up_to {
+            if !min_one_batch || (is_beyond && !needs_proof) {
                 return Ok(Some(LogSlice { bytes: Bytes::new(), base_offset: from, next_offset: from }));
             }
             if bytes.len() < first.size_bytes() {
@@ -515,7 +524,10 @@ impl LogReader {
                 file.read_append(&mut bytes, missing, position + have as u64)?;
             }
         }
-        let gap = order.next_offset..first.base_offset;
+        if needs_proof {
+            let verified = Batch::parse(&bytes[..first.size_bytes()]).and_then(|batch| batch.verify());
+            verified.map_err(|error| segment.damaged(position, ScanError::Batch(error)))?;
+        }
         let mut kept = 0;
         let mut next_offset = from;
         while let Ok(header) = BatchHeader::parse(&bytes[kept..]) {

@@ -8,6 +8,8 @@ pub enum PlantedBug {
     StallIgnored,
     /// A queue finishes the jobs that tiered storage has not loaded yet, as if their offsets had no records.
     PendingTakenForEmpty,
+    /// A queue uses batches without verifying their checksums.
+    JobChecksumsIgnored,
     /// A broker serves clients before the restore of its cluster has ended.
     ClientsDuringRestore,
     /// The fetches of followers count as load, so that the copy of a partition makes its leader look busy.

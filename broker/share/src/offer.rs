@@ -5,6 +5,7 @@ use odradek_model::{LeaderEpoch, Offset, ProducerId, Timestamp, TimestampType};
 use odradek_records::{BatchHeader, Records};
 
 use crate::messages::Demand;
+use crate::planted::{Planted, PlantedBug};
 
 /// Spans of one offer (512 KiB), which bounds the work under the leader's lock. Above the highest limit of locks.
 const MAX_SPANS: usize = 16_384;
@@ -53,13 +54,23 @@ pub struct Offer {
     missing_records: i64,
     batches: usize,
     opened_bytes: usize,
+    planted: Planted,
 }
 
 impl Offer {
-    /// An empty offer. The caller adds or skips each batch in the order of the log, without leaving one out.
+    /// An empty offer. The caller adds or skips each batch in the order of the log, without leaving one out. It has
+    /// to verify the checksum of each batch first, because what follows from an offer is stored.
     pub fn new(plan: ReadPlan, demand: &Demand) -> Self {
         let missing_records = plan.max_records.min(demand.records);
-        Self { plan, end: plan.from, spans: Vec::new(), missing_records, batches: 0, opened_bytes: 0 }
+        Self {
+            plan,
+            end: plan.from,
+            spans: Vec::new(),
+            missing_records,
+            batches: 0,
+            opened_bytes: 0,
+            planted: Planted::default(),
+        }
     }
 
     /// Whether another batch is of use.
@@ -70,11 +81,15 @@ impl Offer {
             && self.opened_bytes < MAX_OPENED_BYTES
     }
 
-    /// Whether the timestamps of the single records matter, so that the batch belongs to [`Self::add_records`].
+    /// Whether the offsets or timestamps of the single records matter, so that the batch belongs to [`Self::add_records`].
     pub fn needs_records(&self, header: &BatchHeader) -> bool {
         let span = whole_batch(header);
         let may_be_delayed = self.plan.delayed_from.is_some_and(|from| span.timestamp >= from);
-        has_jobs(header) && !span.is_exact && (span.timestamp > self.plan.due_until || may_be_delayed)
+        let needs_timestamps = !span.is_exact && (span.timestamp > self.plan.due_until || may_be_delayed);
+        // Compaction keeps the offset range of a batch from which it removes records.
+        let has_gaps = header.record_count <= header.last_offset_delta;
+        let has_gaps = has_gaps && !self.planted.has(PlantedBug::CompactedOffsetsAreJobs);
+        has_jobs(header) && (needs_timestamps || has_gaps)
     }
 
     /// Adds a batch by its header. Skips control batches.
@@ -85,16 +100,16 @@ impl Offer {
         self.skip(header);
     }
 
-    /// Adds a batch by its records, given with the cost of opening them in bytes. `None` stands for an unreadable batch,
-    /// whose records are all due at its largest timestamp.
+    /// Adds a batch by its records, given with the cost of opening them in bytes. `None` stands for an intact batch
+    /// that no replica can open. Its records are all due at its largest timestamp.
     pub fn add_records(&mut self, header: &BatchHeader, opened: Option<(&Records<'_>, usize)>) {
         let (records, cost_bytes) = opened.unzip();
         self.opened_bytes += cost_bytes.unwrap_or(MAX_OPENED_BYTES);
-        let mut begins_batch = true;
+        let (mut begins_batch, latest) = (true, whole_batch(header).timestamp);
         if let Some(records) = records.filter(|records| records.iter().all(|record| record.is_ok())) {
             for record in records.iter().flatten() {
                 let first = header.base_offset + i64::from(record.offset_delta.min(header.last_offset_delta));
-                let timestamp = header.record_timestamp(record.timestamp_delta).min(header.max_timestamp).max(0);
+                let timestamp = header.record_timestamp(record.timestamp_delta).clamp(0, latest);
                 begins_batch &= !self.push(Span { first, last: first, timestamp, is_exact: true, begins_batch });
             }
         } else {

@@ -28,6 +28,8 @@ pub enum PlantedBug {
     JoinIgnoresLargestTimestamp,
     /// The finished records of a joined range are delivered again.
     JoinedFinishedRedelivered,
+    /// Every offset of a batch counts as a job, even if compaction has removed its record.
+    CompactedOffsetsAreJobs,
 }
 
 /// The planted bug that is switched on, if any.

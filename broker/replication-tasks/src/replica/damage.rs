@@ -12,6 +12,16 @@ impl Replica {
         repair_steps::answer_read(Some((self.reader.clone(), epochs)), offset, verify_only)
     }
 
+    /// Asks for a verification of the segment that contains `offset`, and for a repair if it is damaged. Does no I/O.
+    pub fn suspect_segment(&self, offset: Offset) {
+        self.reader.suspect_offset(offset);
+    }
+
+    /// Whether the log has a range that is known to be damaged.
+    pub fn has_damaged_range(&self) -> bool {
+        self.reader.is_damaged()
+    }
+
     /// Verifies the batch at `offset`, which a reader has found corrupt. If it is, a repair follows. Blocks.
     pub fn suspect_batch(&self, offset: Offset) {
         let _ = self.reader.read_verified(offset, 0);

@@ -21,7 +21,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::read::{Found, MAX_READ_BYTES, Read, ReadFailure, Thread};
 use crate::api::share_sessions::{Failure, Session};
-use crate::error_table::{read_code, remote_code};
+use crate::error_table::read_code;
 use crate::fetch_limits::FetchAccount;
 use crate::metrics::GaugeGuard;
 use crate::queues::leader::{LedLog, Subscription, group_config};
@@ -246,7 +246,7 @@ impl Pass<'_> {
         Ok(())
     }
 
-    /// Reads the plan. While tiered storage does not supply its records, reads later ranges instead, so that old jobs do not
+    /// Reads the plan. While its records are damaged or not loaded yet, reads later ranges instead, so that old jobs do not
     /// stop new ones. `None` if this pass gets nothing from the partition.
     async fn read_available(&mut self, key: &ShareKey, read: &mut Read) -> Result<Option<Found>, Failure> {
         let (driver, bounds) = (self.fetch.session.driver(), read.log.bounds());
@@ -256,8 +256,8 @@ impl Pass<'_> {
                 None => return Ok(None),
                 Some(Ok(found)) => return Ok(Some(found)),
                 Some(Err(ReadFailure::Pending)) => has_pending = true,
-                Some(Err(ReadFailure::Unreadable(error))) => {
-                    unreadable = Some(remote_code(&error));
+                Some(Err(ReadFailure::Unreadable(code))) => {
+                    unreadable = Some(code);
                     // Postponed ranges form one interval, which must not enclose a range that is being loaded.
                     if !has_pending {
                         driver.call(|leader, now| leader.postpone_read(key, &read.plan, now));

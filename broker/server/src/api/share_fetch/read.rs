@@ -12,14 +12,14 @@ use odradek_log::{AbortedTransaction, DiskAccess};
 use odradek_model::Offset;
 use odradek_net::budget::Charge;
 use odradek_partition::{Isolation, ReadError};
-use odradek_records::{Batches, Compression};
+use odradek_records::{Batch, Batches, Compression};
 use odradek_share::{Acquired, Demand, Offer, ReadPlan, is_aborted};
-use odradek_tiering_tasks::bucket::RemoteError;
 use odradek_tiering_tasks::reads::ReadPattern;
-use odradek_wire::Records;
+use odradek_wire::{ErrorCode, Records};
 
 use crate::api::fetch::SEND_FROM;
 use crate::broker::Broker;
+use crate::error_table::{read_code, remote_code};
 use crate::fetch_limits::FetchAccount;
 use crate::planted::PlantedBug;
 use crate::queues::leader::LedLog;
@@ -60,10 +60,10 @@ pub(super) struct Read {
 
 /// Why a read has made no progress. The jobs of its plan remain as they are.
 pub(super) enum ReadFailure {
-    /// Tiered storage has not loaded the records yet.
+    /// Tiered storage has not loaded the records yet, or a repair may still bring some.
     Pending,
-    /// The records are in a missing or damaged object.
-    Unreadable(RemoteError),
+    /// The records are in a damaged part of the log, or in a missing or damaged object.
+    Unreadable(ErrorCode),
     /// The log start has risen meanwhile, and the next plan follows it.
     Deleted,
     Log(ReadError),
@@ -140,6 +140,13 @@ impl Read {
                 if !offer.wants_more() || (bytes > left && !(self.is_first && batches.is_empty())) {
                     break 'steps;
                 }
+                // Tiered storage verifies the batches that it loads.
+                if !is_remote && !self.verify(broker, &batch) {
+                    if next_offset == self.plan.from {
+                        return Ok(Err(ReadFailure::Unreadable(ErrorCode::KafkaStorageError)));
+                    }
+                    break 'steps;
+                }
                 if is_aborted(header, aborted.clone()) {
                     offer.skip(header);
                 } else if offer.needs_records(header) {
@@ -163,6 +170,15 @@ impl Read {
         Ok(Ok(Found { offer, next_offset, read_bytes, has_remote: remote_bytes > 0, batches, _charge: charge }))
     }
 
+    /// Whether the checksum of a local batch is right. If not, this asks for a repair. Even the header decides which jobs are
+    /// finished or delayed, so nothing of a corrupt batch may be used.
+    fn verify(&self, broker: &Broker, batch: &Batch<'_>) -> bool {
+        if broker.queues.planted.has(PlantedBug::JobChecksumsIgnored) {
+            return true;
+        }
+        batch.verify().inspect_err(|_| self.log.replica.suspect_segment(batch.header.base_offset)).is_ok()
+    }
+
     fn read_step(
         &self,
         broker: &Broker,
@@ -174,7 +190,10 @@ impl Read {
         let pattern = if self.plan.is_backlog { ReadPattern::Sequential } else { ReadPattern::SingleBlock };
         let request = ReadRequest { key, offset, max_bytes, isolation, first_batch_always: true, pattern };
         match self.reader.read_with(&self.log.view, request, access) {
-            Ok(TieredRead::Local(fetched)) if fetched.records.is_empty() => Ok(Step::End),
+            Ok(TieredRead::Local(fetched)) if fetched.records.is_empty() => {
+                // A read also ends where a damaged range begins.
+                if self.log.replica.has_damaged_range() { Err(ReadFailure::Pending) } else { Ok(Step::End) }
+            }
             Ok(TieredRead::Local(fetched)) => {
                 let aborted = fetched.aborted_transactions.unwrap_or_default();
                 Ok(Step::Batches { records: fetched.records, aborted, is_remote: false })
@@ -186,7 +205,11 @@ impl Read {
             Ok(TieredRead::Gap { next_offset }) => Ok(Step::Gap(next_offset)),
             Ok(TieredRead::Pending) if broker.queues.planted.has(PlantedBug::PendingTakenForEmpty) => Ok(Step::End),
             Ok(TieredRead::Pending) => Err(ReadFailure::Pending),
-            Ok(TieredRead::Unreadable(error)) => Err(ReadFailure::Unreadable(error)),
+            Ok(TieredRead::Unreadable(error)) => Err(ReadFailure::Unreadable(remote_code(&error))),
+            Err(
+                error
+                @ ReadError::Log(odradek_log::ReadError::CorruptBatch { .. } | odradek_log::ReadError::Damaged(_)),
+            ) => Err(ReadFailure::Unreadable(read_code(&error))),
             Ok(TieredRead::Deleted) | Err(ReadError::Log(odradek_log::ReadError::OffsetOutOfRange { .. })) => {
                 Err(ReadFailure::Deleted)
             }
