@@ -22,10 +22,10 @@ use crate::replication::ResponseFuture;
 const PERMIT_LIFETIME_MS: i64 = 3_000;
 const RETRY_BACK_OFF: Duration = Duration::from_millis(500);
 /// The failed attempts in a row after which the broker warns, and deletes anyway if its volume is nearly full. They take at
-/// least 5 s, which outlasts an election. Attempts are counted instead of time, which also passes while a process is paused.
+/// least 9 s, which outlasts an election. Attempts are counted instead of time, which also passes while a process is paused.
 const MAX_FAILED_ATTEMPTS: u32 = 20;
-/// A volume is nearly full if at most this share is free. Of 100 GB, that leaves 100 s at 100 MB/s.
-const MIN_FREE_PERCENT: u64 = 10;
+/// A volume is nearly full if at most this share is free. Producers are rejected at the reserve, which takes up to 19 %.
+const MIN_FREE_PERCENT: u64 = 20;
 
 /// Brings this broker's metadata up to date.
 pub trait MetadataBarrier: Send + Sync + Debug {

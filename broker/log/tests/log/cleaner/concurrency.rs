@@ -58,6 +58,15 @@ fn small_segments_are_merged_and_offsets_stay() {
 }
 
 #[test]
+fn a_pass_removes_nothing_after_compaction_is_switched_off() {
+    let (_disk, mut log, _) = log_of(40);
+    let mut pass = start(&log, NOW_MS);
+    log.set_settings(LogSettings { compaction: None, ..compacted() });
+    assert_eq!(run(&mut log, &mut pass, |_| {}).expect("no error"), CleaningState::Abandoned);
+    assert_eq!(records(&log.reader()).len(), 40);
+}
+
+#[test]
 fn a_truncation_ends_the_pass() {
     for step in 0..12 {
         let (_disk, mut log, mut history) = log_of(40);

@@ -1,5 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
-//! A broker that lacks inodes or open files can still start and free space.
+//! A broker that lacks inodes, open files or current metadata can still start and free space.
+use odradek_replication_tasks::MetadataBarrier;
+use odradek_replication_tasks::replication::ResponseFuture;
+use tokio_util::sync::CancellationToken;
+use tokio_util::task::TaskTracker;
+
 use super::*;
 
 #[test]
@@ -34,4 +39,31 @@ fn the_removal_of_a_deleted_partition_is_retried_after_a_lack_of_open_files() {
         !rig.disk.exists(deleted).unwrap()
     });
     assert_eq!(rig.disk.counts().shortages, 1);
+}
+
+#[derive(Debug)]
+struct CutOff;
+
+impl MetadataBarrier for CutOff {
+    fn catch_up(&self) -> ResponseFuture<'_, (), String> {
+        Box::pin(async { Err("no voter responds".to_owned()) })
+    }
+}
+
+#[test]
+fn a_broker_that_is_cut_off_applies_retention_only_to_a_nearly_full_volume() {
+    let rig = Rig::on(Builder::new_current_thread().enable_all().start_paused(true).build().unwrap());
+    let (topic_id, name) = (vec![1; 16].into(), "retention.bytes".to_owned());
+    let setting = TopicSettingRecord { topic_id, name, value: Some("0".to_owned()) };
+    let started = rig.start_and_create(&changed(&with_topic(&Image::empty(), 1, "orders", None), [setting.into()]));
+    let replica = started.replica("orders");
+    append(&replica, 0);
+    started.broker.replica_manager.spawn_tasks(Arc::new(CutOff), &TaskTracker::new(), &CancellationToken::new());
+    let log_start_after = |time| {
+        rig.runtime.block_on(async { tokio::time::sleep(time).await });
+        replica.checkpointed_offsets().log_start
+    };
+    assert_eq!(log_start_after(Duration::from_mins(6)), 0);
+    rig.disk.set_capacity(Some(0));
+    assert_eq!(log_start_after(Duration::from_secs(2)), 1);
 }
