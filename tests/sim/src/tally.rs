@@ -150,6 +150,10 @@ happenings! {
         AcknowledgedImplicitly,
         RecordRead,
         ReadFromFollower,
+        /// A broker applied no metadata for seconds.
+        MetadataStalled,
+        /// A change of settings was acknowledged while a fenced broker that serves clients lacked it.
+        ChangeMissedByFencedBroker,
         /// Retention deleted the beginning of a log.
         LogStartRaised,
         /// DeleteRecords was acknowledged.
@@ -212,8 +216,10 @@ happenings! {
     /// In the histories of whole clusters with a queue.
     QUEUES {
         JobDelivered,
-        /// A worker got an offset whose record compaction had removed from its batch.
-        CompactedJobDelivered,
+        /// A worker got jobs from a batch that had lost other records to compaction.
+        CompactedBatchDelivered,
+        /// A batch of jobs was damaged on its running leader.
+        JobsDamaged,
         DeposedLeaderDelivered,
         /// A finished job was delivered again, by a deposed leader or after an unclean election.
         RepeatExcused,

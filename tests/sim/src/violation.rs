@@ -110,6 +110,10 @@ pub enum ViolationKind {
     EndOffsetFell,
     /// Retention deleted more records than the topic's setting allows.
     RetentionDeletedTooMuch,
+    /// A change of settings was acknowledged before an unfenced broker had applied it.
+    ChangeNotInForce,
+    /// A broker deleted records or finished jobs although it lacked an acknowledged change of settings.
+    DecidedByOldMetadata,
     /// A replica holds records whose deletion was acknowledged.
     DeletedRecordsReturned,
     /// After the faults, a producer, a consumer or an offset commit outside of transactions still waits.
@@ -202,6 +206,8 @@ pub enum ViolationKind {
     StateEpochFell,
     /// The state of a share partition was not initialised, reset or deleted as requested, or changed without a request.
     WrongShareStart,
+    /// A worker got a job without a record, or from a batch with a wrong checksum.
+    JobWithoutRecord,
     /// After the faults, state remains for a deleted topic.
     ShareStateLeaked,
     /// A broker rejected the acknowledgement of a job's last owner.

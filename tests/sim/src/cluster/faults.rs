@@ -3,6 +3,7 @@
 
 mod backup;
 mod damage;
+mod metadata_lag;
 mod restore;
 mod tiered;
 
@@ -62,6 +63,10 @@ pub(super) enum Fault {
     LosePower(usize, u32),
     LoseFolder(usize, u32),
     DamageLog(usize, u32),
+    /// Damages a batch of jobs on its running leader, and later the next one.
+    DamageJobs,
+    /// A broker applies no metadata while a setting changes, and later the next one.
+    StallMetadata,
     /// Copies the volume of a broker, for [`Self::Restore`].
     Snapshot,
     /// The next step of the restore of that copy.
@@ -97,6 +102,12 @@ impl World {
         self.schedule_fault(self.profile.pause_ms, Fault::Random);
         if self.profile.absences {
             self.schedule_absence(0);
+        }
+        if self.profile.stalls_metadata {
+            self.schedule_fault((500, duration_ms / 2), Fault::StallMetadata);
+        }
+        if self.profile.queue.is_some_and(|queue| queue.damages_jobs) {
+            self.schedule_fault((500, duration_ms / 2), Fault::DamageJobs);
         }
         self.begin_tiered_faults();
         if self.diverging_topic().is_some() {
@@ -181,6 +192,8 @@ impl World {
             Fault::LoseFolder(id, attempts) => self.lose_folder(id, attempts),
             Fault::DamageLog(id, attempts) => self.damage_log(id, attempts),
             Fault::AlternateReplicas(turn) => self.alternate_replicas(turn),
+            Fault::DamageJobs => self.damage_jobs(),
+            Fault::StallMetadata => self.stall_metadata(),
             Fault::BreakStore => self.break_store(),
             Fault::BreakStoreFor(outage_ms) => self.break_store_for(outage_ms),
             Fault::RepairStore => self.repair_store(),
@@ -491,7 +504,9 @@ impl World {
 
     /// Whether brokers, network and API server work.
     pub(super) fn is_quiet(&self) -> bool {
-        self.sim.is_connected() && self.members().all(|(id, machine)| self.sim.is_responsive(id) && !machine.is_full)
+        self.sim.is_connected()
+            && self.sim.now >= self.metadata_lag.stalled_until
+            && self.members().all(|(id, machine)| self.sim.is_responsive(id) && !machine.is_full)
     }
 
     /// Whether every partition with several replicas stays available if the broker loses records that are not

@@ -48,6 +48,8 @@ pub(super) enum ProcessObservation {
         at: u64,
     },
     BecameController,
+    /// The controller acknowledges a change of settings, which the metadata below this offset contains.
+    ChangeAcknowledged(Offset),
     /// Retention has deleted the beginning of a log.
     LogStartRaised {
         key: TopicIdPartition,
@@ -108,6 +110,7 @@ impl ProcessObservation {
             Self::CompactionCompleted { key, .. } => format!("has compacted {} of {}", key.partition, key.topic),
             Self::CompactionAbandoned(key) => format!("abandons compaction of {} of {}", key.partition, key.topic),
             Self::Store(event) => format!("store: {event}"),
+            Self::ChangeAcknowledged(end) => format!("acknowledges the settings up to {end}"),
             Self::BecameController => "is active controller".to_owned(),
             Self::Recovered { opened, damaged } => format!("opened {} replicas, damaged {damaged:?}", opened.len()),
             Self::DamageReported(keys) => format!("reported the damaged {keys:?}"),

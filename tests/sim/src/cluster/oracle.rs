@@ -113,6 +113,7 @@ impl Oracle {
             | ProcessObservation::Repaired(_)
             | ProcessObservation::ShareState(_)
             | ProcessObservation::Store(_)
+            | ProcessObservation::ChangeAcknowledged(_)
             | ProcessObservation::DamageReported(_) => Ok(()),
         }
     }

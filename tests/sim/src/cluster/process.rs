@@ -50,6 +50,8 @@ pub(super) enum Input {
     Stop,
     /// The machine's clock was set, and is now this number of milliseconds ahead.
     ClockStepped(i64),
+    /// The broker applies no new metadata until this time.
+    StallMetadata(u64),
 }
 
 impl From<QuorumInput> for Input {
@@ -125,6 +127,7 @@ impl Process {
                 Input::CallFailed(call) => host.complete(call, None::<Response>),
                 Input::Requested(from, call, request) => self.handle_request(from, call, request),
                 Input::EvictFetchSessions => self.broker.fetch_sessions.evict_all(host.fetch_session_slots()),
+                Input::StallMetadata(until) => host.lock().metadata_stalled_until = until,
                 Input::Stop => self.stop_request.cancel(),
                 Input::ClockStepped(offset_ms) => host.lock().clock_offset_ms = offset_ms,
             }

@@ -213,6 +213,8 @@ pub struct Profile {
     pub admin_ms: (u64, u64),
     /// Chance that a broker applies a metadata image late.
     pub image_lag: u64,
+    /// Whether brokers stop applying the metadata for seconds, while settings change.
+    pub stalls_metadata: bool,
     /// Chance that a transaction coordinator learns of its successor only after seconds.
     pub coordinator_lag: u64,
     /// Whether the administrator mostly moves leaders.
@@ -250,12 +252,19 @@ pub struct Profile {
 impl Profile {
     /// The profile of a seed.
     pub fn of_seed(seed: u64) -> Self {
-        let profile = Self::with(seed, Emphasis::ALL[(seed % Emphasis::ALL.len() as u64) as usize]);
+        let profile =
+            Self::with(seed, Emphasis::ALL[(seed % Emphasis::ALL.len() as u64) as usize]).with_random_stalls(seed);
         if Random::new(seed ^ 0x6709).per_mille(250) {
             profile.with_group(&GroupProfile::of_seed(seed))
         } else {
             profile
         }
+    }
+
+    /// Lets the metadata stall in a quarter of the histories with faults.
+    fn with_random_stalls(self, seed: u64) -> Self {
+        let stalls_metadata = self.emphasis != Emphasis::Faultless && Random::new(seed ^ 0x1a6).per_mille(250);
+        Self { stalls_metadata, ..self }
     }
 
     /// Adds the members of that group.
@@ -304,6 +313,7 @@ impl Profile {
             lag_ms: random.pick(&[1_500, 4_000, 10_000]),
             admin_ms: (2_000, 8_000),
             image_lag: 50,
+            stalls_metadata: false,
             coordinator_lag: 0,
             moves_leaders: false,
             moves_coordinators: false,

@@ -77,7 +77,7 @@ pub(super) fn parse(record: &Record<'_>) -> u64 {
 pub(super) struct Job {
     pub(super) offset: Offset,
     pub(super) leader_epoch: LeaderEpoch,
-    /// The record's number and timestamp. `None` if compaction has removed it from the batch.
+    /// The record's number and timestamp. `None` if compaction has removed it, or if the batch is corrupt.
     pub(super) content: Option<(u64, Timestamp)>,
 }
 
@@ -102,14 +102,18 @@ pub(super) fn jobs(batches: &[u8]) -> Vec<Job> {
     jobs
 }
 
+/// All offsets of the batches in a response.
+pub(super) fn sent_jobs(data: &ShareFetchPartitionData) -> Vec<Job> {
+    jobs(&data.records.clone().and_then(Records::into_bytes).unwrap_or_default())
+}
+
 /// The jobs that a response has locked for its worker, with their delivery counts.
 pub(super) fn acquired_jobs(data: &ShareFetchPartitionData) -> Vec<(Job, i16)> {
     let with_count = |job: Job| {
         let mut ranges = data.acquired_records.iter();
         Some((job, ranges.find(|range| (range.first_offset..=range.last_offset).contains(&job.offset))?.delivery_count))
     };
-    let batches = data.records.clone().and_then(Records::into_bytes).unwrap_or_default();
-    jobs(&batches).into_iter().filter_map(with_count).collect()
+    sent_jobs(data).into_iter().filter_map(with_count).collect()
 }
 
 /// What a dead letter says about its job.

@@ -12,6 +12,7 @@ mod deleted_records;
 mod eligible;
 mod group_members;
 mod last_known_isr;
+mod metadata_lag;
 mod queue;
 mod removals;
 mod stalls;
@@ -109,6 +110,7 @@ pub(super) struct World {
     pub(super) restarting: BTreeSet<usize>,
     pub(super) restore: Restore,
     pub(super) metadata_watch: MetadataWatch,
+    pub(super) metadata_lag: metadata_lag::MetadataLag,
     /// The partition that was stalled last, and until when.
     stall: Option<(TopicIdPartition, u64)>,
     last_requests: coordinators::LastRequests,
@@ -146,6 +148,7 @@ impl World {
             restarting: BTreeSet::new(),
             restore: Restore::None,
             metadata_watch: MetadataWatch::default(),
+            metadata_lag: metadata_lag::MetadataLag::default(),
             stall: None,
             last_requests: BTreeMap::new(),
             damage: Damage::default(),
@@ -423,6 +426,7 @@ impl World {
         if self.tiered.adoption.has_restored {
             return self.observe_after_restore(observation);
         }
+        self.check_metadata_lag(id, observation);
         match observation {
             _ if self.backup.has_had_disaster => self.follow_metadata(observation),
             ProcessObservation::Image(image) if image.end_offset() > self.newest_image.end_offset() => {

@@ -3,13 +3,15 @@
 //! variables.
 
 use odradek_groups::PlantedBug as Group;
+use odradek_log::PlantedBug as Log;
 use odradek_server::planted::PlantedBug as Server;
 use odradek_share::PlantedBug as Leader;
 use odradek_share_state::PlantedBug as State;
 use odradek_sim::Happening;
 use odradek_sim::ViolationKind::{
-    DeadLetterMissing, DeadLetterWithoutFailure, FinishedJobRedelivered, JobDeliveredEarly, JobDeliveredLate,
-    JobHasTwoOwners, JobLost, OwnerRejected, ShareStateLeaked, StateEpochFell, WrongDeliveryCount, WrongQueueCounts,
+    ChangeNotInForce, DeadLetterMissing, DeadLetterWithoutFailure, DecidedByOldMetadata, FinishedJobRedelivered,
+    JobDeliveredEarly, JobDeliveredLate, JobHasTwoOwners, JobLost, JobWithoutRecord, OwnerRejected, ShareStateLeaked,
+    StateEpochFell, WrongDeliveryCount, WrongQueueCounts,
 };
 use odradek_sim::cluster::Planted::{self, Groups, Share, ShareState};
 use odradek_sim::cluster::{Emphasis, Profile, QueueProfile, run};
@@ -158,4 +160,35 @@ fn every_planted_bug_about_joined_ranges_is_found() {
         ..queue
     };
     find_planted_bugs(Emphasis::Calm, with_joins, bugs);
+}
+
+#[test]
+#[ignore = "minutes: make sim-mistakes"]
+fn every_planted_bug_about_compacted_and_damaged_jobs_is_found() {
+    let bugs: &[(Planted, Expected)] = &[(Share(Leader::CompactedOffsetsAreJobs), &[JobWithoutRecord])];
+    find_planted_bugs(Emphasis::Calm, |queue| QueueProfile { is_compacted: true, has_delays: false, ..queue }, bugs);
+    let bugs: &[(Planted, Expected)] = &[
+        (Planted::Server(Server::JobChecksumsIgnored), &[JobWithoutRecord, JobLost]),
+        (Planted::Log(Log::LastOffsetTrusted), LOST),
+    ];
+    let with_damage =
+        |queue| QueueProfile { damages_jobs: true, diverges: false, has_delays: true, resets: false, ..queue };
+    find_planted_bugs(Emphasis::Calm, with_damage, bugs);
+}
+
+#[test]
+#[ignore = "minutes: make sim-mistakes"]
+fn every_planted_bug_about_lagging_metadata_is_found() {
+    let bugs: [(Server, Expected); _] = [
+        (Server::AcknowledgedBeforeApplied, &[ChangeNotInForce]),
+        (Server::DeletesWithoutCatchingUp, &[DecidedByOldMetadata]),
+        (Server::DeposedLeaderStoresState, &[DecidedByOldMetadata]),
+    ];
+    let profile_of = |seed, bug, is_planted: bool| {
+        let profile = Profile::with_queue(seed, Emphasis::Calm);
+        let queue = profile.queue.map(|queue| QueueProfile { diverges: false, ..queue });
+        let planted = is_planted.then_some(Planted::Server(bug));
+        Profile { planted, queue, stalls_metadata: true, retention: true, min_in_sync: 2, ..profile }
+    };
+    crate::histories::find_planted_bugs(bugs, profile_of, run);
 }

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Damages one log of a broker that is down.
+//! Damages one log of a broker that is down, or a batch of jobs on a running leader.
 //!
 //! Log recovery must find the damage, except for a flipped bit below the recovery point, which is left to the scrubber.
 //! The middle of a log is damaged only while another replica can repair it.
@@ -18,6 +18,7 @@ use odradek_records::{Batches, HEADER_BYTES};
 use super::{Fault, is_sole_replica};
 use crate::cluster::folder::{self, DATA, log_folder};
 use crate::cluster::profile::Emphasis;
+use crate::cluster::workload::queue::JOBS;
 use crate::cluster::world::World;
 use crate::{Happening, Random};
 
@@ -28,6 +29,10 @@ const CHECKED_FROM: u64 = 17;
 const LOWEST_BASE_OFFSET: u64 = 7;
 /// The three lower bytes of the leader epoch. A flipped bit may give an epoch between those of the neighbours.
 const LOWER_EPOCH: std::ops::Range<u64> = 13..16;
+
+/// The lowest bytes of the attributes, the last offset delta and the record count, and a middle byte of the largest timestamp.
+/// A queue decides by these fields which offsets are jobs, and when they are due.
+const JOB_FIELDS: [u64; 4] = [22, 26, 60, 41];
 
 /// Disk calls of a start, roughly, before it reports the damage to the controller.
 const CALLS_OF_A_START: u64 = 40;
@@ -103,6 +108,38 @@ impl World {
         if !is_survived || self.newest_image.partition(key).is_some_and(|partition| is_sole_replica(partition)) {
             self.may_stay_leaderless.insert(key);
         }
+    }
+
+    /// Flips a bit in one of the latest batches of jobs on a running leader, if another replica can repair it.
+    pub(super) fn damage_jobs(&mut self) {
+        self.schedule_fault((100, 2_000), Fault::DamageJobs);
+        let keys = self.partitions_of(&[JOBS]);
+        let (key, image) = (self.sim.random.pick(&keys), Arc::clone(&self.newest_image));
+        let Some((topic, partition)) = image.topic(JOBS).zip(image.partition(key)) else { return };
+        let Some(id) = partition.leader.map(|leader| leader.0 as usize) else { return };
+        if !partition.adding.is_empty() || !self.survives_data_loss(id) {
+            return;
+        }
+        let (disk, Some(process)) = (self.machines[id].disk.clone(), &self.machines[id].process) else { return };
+        let Some((start, (_, committed))) = process.log_start(key).zip(process.ends(key)) else { return };
+        disk.crash_at(None);
+        let target = Target::read(&disk, &TopicPartition { topic: topic.name.clone(), partition: key.partition }, true);
+        let has_jobs =
+            |batch: &BatchPosition| batch.has_records && batch.base_offset >= start && batch.next_offset <= committed;
+        let latest: Vec<_> = target.batches.iter().copied().rev().filter(has_jobs).take(3).collect();
+        if latest.is_empty() {
+            return;
+        }
+        let random = &mut self.sim.random;
+        let batch = random.pick(&latest);
+        let in_records = random.between(HEADER_BYTES as u64, batch.size - 1);
+        let byte = if random.per_mille(600) { random.pick(&JOB_FIELDS) } else { in_records };
+        let path = log_folder(&topic.name, key.partition).join(&target.segments[batch.segment]);
+        disk.corrupt(&path, batch.position + byte, 1 << random.between(0, 7));
+        self.sim.trace(|| format!("byte {byte} of {batch:?} is damaged in {key:?} at {id}"));
+        self.sim.tally.note(Happening::JobsDamaged);
+        self.add_damage(id, key, false);
+        self.begin_quiet_time(id);
     }
 
     /// Sometimes kills a process that has just found damage. Recovery has made the log valid again, so only the damage

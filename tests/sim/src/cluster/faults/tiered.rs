@@ -180,7 +180,7 @@ impl World {
         settings: Vec<(String, Option<String>)>,
     ) {
         let Some(controller) = self.controller() else { return };
-        self.sim.trace(|| format!("tiered: {resource:?} is to get {settings:?}"));
+        self.sim.trace(|| format!("{resource:?} is to get {settings:?}"));
         let changes = settings.into_iter().map(|(name, value)| (name, SettingOperation::Set(value))).collect();
         let resources = vec![ResourceChanges { resource, changes, replace_all: false }];
         let command = ControllerCommand::AlterSettings(AlterSettings { resources, validate_only: false });

@@ -87,6 +87,7 @@ pub(super) struct HostState {
     pub(super) events: Vec<ReplicaEvent>,
     /// Whether the newest image moves a transaction coordinator away from this broker.
     pub(super) loses_transactions: bool,
+    pub(super) metadata_stalled_until: u64,
     last_number: u64,
     /// The [`Callback`] of each call without a result.
     calls: BTreeMap<CallId, Box<dyn Any + Send>>,
@@ -110,6 +111,7 @@ impl Host {
             outputs: Vec::new(),
             events: Vec::new(),
             loses_transactions: false,
+            metadata_stalled_until: 0,
             last_number: (identity.incarnation << 40) | ((identity.id.0 as u64) << 32),
             calls: BTreeMap::new(),
             sent_fetches: SentFetches::default(),
@@ -190,13 +192,16 @@ impl Simulator for Host {
     }
 
     fn duration_of(&self, kind: WorkKind) -> Duration {
-        let (HostState { random, loses_transactions, .. }, profile) = (&mut *self.lock(), &self.profile);
+        let (HostState { random, loses_transactions, now, metadata_stalled_until, .. }, profile) =
+            (&mut *self.lock(), &self.profile);
+        let stall_ms = metadata_stalled_until.saturating_sub(*now);
         let (shortest, longest) = match kind {
             WorkKind::Append if random.per_mille(200) => (1, 60),
             WorkKind::Fsync if profile.slow_flushes && random.per_mille(800) => (20, 8_000),
             WorkKind::Fsync if random.per_mille(50) => (20, 600),
             WorkKind::FsyncCompletion => (1, 12),
             WorkKind::Recovery => (1, 150),
+            WorkKind::MetadataImage if stall_ms > 0 => (stall_ms, stall_ms),
             WorkKind::MetadataImage if *loses_transactions && random.per_mille(profile.coordinator_lag) => {
                 (1_000, 3_000)
             }

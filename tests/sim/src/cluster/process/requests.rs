@@ -17,6 +17,7 @@ use odradek_model::{
 use odradek_net::peer_auth::AuthenticatedPeer;
 use odradek_net::{ConnectionContext, RequestOutcome, ResponsePart, Service as _};
 use odradek_partition::{Acks, AppendError, Isolation, Partition, TransactionRefusal};
+use odradek_peers::controller::{CommittedReply, ControllerError};
 use odradek_peers::{PRIVATE_LISTENER, PeerRequest};
 use odradek_server::broker::Broker;
 use odradek_server::dispatch::Dispatcher;
@@ -35,6 +36,7 @@ use crate::cluster::message::{
     CallId, ClientError, ConsumerFetch, FetchedRecords, PartitionMetadata, PeerContent, ProducedBatch, QueueRequest,
     QueueResponse, Request, Response, TransactionalOffsets, rack_name,
 };
+use crate::cluster::observation::ProcessObservation;
 use crate::cluster::peer_frames::read_response;
 use crate::cluster::workload::TRANSACTIONAL;
 use crate::network::Endpoint;
@@ -155,9 +157,7 @@ impl Connection {
     async fn serve(&self, request: Request) -> Option<Response> {
         Some(match request {
             Request::Peer(frame, content) => read_response(&content, self.dispatch(frame).await?),
-            Request::Command(command) => {
-                Response::Command(Box::pin(self.broker.cluster.controller.execute(Untyped(command))).await)
-            }
+            Request::Command(command) => Response::Command(Box::pin(self.execute(command)).await),
             Request::Admin(command) => Response::Admin(Box::pin(self.forward(command)).await),
             Request::Metadata => Response::Metadata(Some(PartitionMetadata::of(&self.broker.image()))),
             Request::Produce { key, records, acks, transaction } => {
@@ -249,11 +249,20 @@ impl Connection {
         Some(self.broker.replicas.replica(key)?.inspect(read))
     }
 
+    async fn execute(&self, command: ControllerCommand) -> Result<CommittedReply, ControllerError> {
+        if !matches!(command, ControllerCommand::AlterSettings(_)) {
+            return self.broker.cluster.controller.execute(Untyped(command)).await;
+        }
+        let committed = self.broker.cluster.execute_everywhere(None, Untyped(command)).await?;
+        self.host.push(Output::Observed(ProcessObservation::ChangeAcknowledged(committed.end)));
+        Ok(committed)
+    }
+
     async fn forward(&self, command: ControllerCommand) -> Option<ControllerReply> {
         let node = &self.broker.cluster.controller;
         let controller = node.status().borrow().controller?;
         if controller == self.broker.id {
-            return Some(node.execute(Untyped(command)).await.ok()?.reply);
+            return Some(self.execute(command).await.ok()?.reply);
         }
         match self.host.call(controller, Request::Command(command), FORWARDING_TIMEOUT_MS).await? {
             Response::Command(Ok(committed)) if committed.epoch >= node.status().borrow().epoch => {

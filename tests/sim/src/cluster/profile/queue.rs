@@ -18,6 +18,8 @@ pub struct QueueProfile {
     /// Whether the dead letter topic rejects letters for much of the time.
     pub blocks_dead_letters: bool,
     pub is_compacted: bool,
+    /// Whether batches of jobs are damaged on running leaders.
+    pub damages_jobs: bool,
     /// Whether a share partition may have only four waiting ranges, so that delayed ranges are joined.
     pub has_few_ranges: bool,
     /// Whether the group is reset, and its state deleted, while the workers are away. That can hide an earlier loss.
@@ -38,7 +40,11 @@ impl Profile {
     pub fn of_queue_seed(seed: u64) -> Self {
         use Emphasis::{Calm, Churn, Disks, Elections, Faultless, Network, Restarts};
         let emphases = [Calm, Restarts, Network, Disks, Churn, Elections, Faultless];
-        Self::with_queue(seed, emphases[seed as usize % emphases.len()])
+        let profile = Self::with_queue(seed, emphases[seed as usize % emphases.len()]).with_random_stalls(seed);
+        let damages = profile.emphasis != Faultless && Random::new(seed ^ 0xda3a).per_mille(300);
+        // Replicas that run in turns cannot repair each other.
+        let queue = profile.queue.map(|queue| QueueProfile { damages_jobs: damages && !queue.diverges, ..queue });
+        Self { queue, ..profile }
     }
 
     /// The profile of a seed with a queue and that emphasis. The queue's clients replace most other clients and topics,
@@ -55,6 +61,7 @@ impl Profile {
             has_dead_letters: random.per_mille(800),
             blocks_dead_letters: random.per_mille(300),
             is_compacted: random.per_mille(250),
+            damages_jobs: false,
             has_few_ranges: has_faults && random.per_mille(250),
             resets: random.per_mille(400),
             diverges: has_faults && random.per_mille(250),

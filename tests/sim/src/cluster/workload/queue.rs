@@ -33,6 +33,8 @@ pub(in crate::cluster) fn topics(profile: &Profile, queue: QueueProfile) -> [(St
     let mut jobs = vec![("min.insync.replicas", "1")];
     jobs.extend(queue.diverges.then_some(("unclean.leader.election.enable", "true")));
     jobs.extend(profile.retention.then_some((RETENTION, "4096")));
+    // Damage to records that are not fsynced yet looks like a failed write.
+    jobs.extend(queue.damages_jobs.then_some(("flush.messages", "1")));
     if queue.is_compacted {
         jobs.extend([("cleanup.policy", "compact,delete"), (DELETE_RETENTION, "86400000")]);
     }

@@ -84,9 +84,10 @@ impl World {
         }
         let unavailable = || Violation::new(ViolationKind::ClusterUnavailable, "cannot create the queue".to_owned());
         self.run_phase(Phase::Configuring, |world, _| {
-            let mut processes = world.machines.iter().filter_map(|machine| machine.process.as_ref());
-            let is_applied = processes.all(|process| process.applied_end() >= world.newest_image.end_offset());
-            (is_applied && world.newest_image.group_settings(GROUP).is_some()).then_some(()).ok_or_else(unavailable)
+            // Like a script, the run starts the workers as soon as the settings are acknowledged.
+            (world.metadata_lag.has_acknowledged_change() && world.newest_image.group_settings(GROUP).is_some())
+                .then_some(())
+                .ok_or_else(unavailable)
         });
         self.run_phase(Phase::Joining, |world, _| {
             world

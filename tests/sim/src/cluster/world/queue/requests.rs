@@ -194,6 +194,9 @@ impl World {
                 .trace(|| format!("{broker} answers {} acknowledgements in {key:?}: {code:?}", acknowledgements.len()));
             match code {
                 Some(ErrorCode::None) => {
+                    if let Some(read_at) = acknowledgements.iter().find_map(Acknowledgement::decided_at) {
+                        self.check_stored_decision(broker, key, read_at);
+                    }
                     let epoch = self.machines[broker].process.as_ref().and_then(|process| process.leader_epoch(key));
                     self.check_queue(key, |checker| {
                         acknowledgements.iter().try_for_each(|one| checker.confirmed(*one, epoch))
@@ -215,6 +218,11 @@ impl World {
         let writer = writer_of(broker).expect("a broker responds in the step in which it locks the jobs");
         let others: Vec<_> = (0..self.machines.len()).filter(|id| *id != broker && writer_of(*id).is_some()).collect();
         let ranges = &data.acquired_records;
+        if let Some((job, _)) = jobs.iter().find(|(job, _)| job.content.is_none()) {
+            return self.sim.violate(ViolationKind::JobWithoutRecord, format!("{key:?}: {broker} delivers {job:?}"));
+        }
+        let has_gaps = record::sent_jobs(data).iter().any(|job| job.content.is_none());
+        self.sim.tally.add(Happening::CompactedBatchDelivered, has_gaps.into());
         if ranges.iter().map(|range| range.last_offset - range.first_offset + 1).sum::<i64>() != jobs.len() as i64 {
             self.sim.violate(ViolationKind::ForeignJobDelivered, format!("{key:?}: {ranges:?} come with {jobs:?}"));
         }
@@ -229,7 +237,6 @@ impl World {
                     job.offset, given.worker
                 )
             });
-            self.sim.tally.add(Happening::CompactedJobDelivered, job.content.is_none().into());
             self.check_queue(key, |checker| checker.delivered((job, count), writer, given, &others));
         }
     }
