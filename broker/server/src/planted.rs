@@ -18,6 +18,4 @@ pub enum PlantedBug {
     AcknowledgedBeforeApplied,
     /// Retention and compaction trust the broker's own metadata, however old it is.
     DeletesWithoutCatchingUp,
-    /// A share coordinator stores the decisions of a broker although it knows that the broker no longer leads the partition.
-    DeposedLeaderStoresState,
 }

@@ -112,7 +112,7 @@ pub enum ViolationKind {
     RetentionDeletedTooMuch,
     /// A change of settings was acknowledged before an unfenced broker had applied it.
     ChangeNotInForce,
-    /// A broker deleted records or finished jobs although it lacked an acknowledged change of settings.
+    /// A broker deleted records although it lacked an acknowledged change of settings.
     DecidedByOldMetadata,
     /// A replica holds records whose deletion was acknowledged.
     DeletedRecordsReturned,

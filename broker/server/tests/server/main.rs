@@ -31,6 +31,7 @@ mod load;
 mod loggers;
 mod lost_leaders;
 mod memory;
+mod metadata_lag;
 mod metrics;
 mod private;
 mod recovery;

@@ -11,12 +11,12 @@ use uuid::Uuid;
 
 use crate::support::replicated_cluster::{Cluster, KEY};
 
-fn key() -> ShareKey {
+pub(crate) fn key() -> ShareKey {
     ShareKey { group: "g".into(), partition: KEY }
 }
 
 /// Broker 0 is the share coordinator.
-fn with_coordinator(replicas: &[i32]) -> Cluster {
+pub(crate) fn with_coordinator(replicas: &[i32]) -> Cluster {
     let cluster = Cluster::with(replicas, &[], &[("min.insync.replicas", "1")]);
     cluster.broker(0).queues.spawn_tasks(&Handle::current(), &cluster.tasks, &cluster.stopping);
     cluster.create(SHARE_STATE_TOPIC, TopicId(Uuid::from_u128(78)), &[0], &[]);

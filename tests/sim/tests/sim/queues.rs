@@ -182,13 +182,12 @@ fn every_planted_bug_about_lagging_metadata_is_found() {
     let bugs: [(Server, Expected); _] = [
         (Server::AcknowledgedBeforeApplied, &[ChangeNotInForce]),
         (Server::DeletesWithoutCatchingUp, &[DecidedByOldMetadata]),
-        (Server::DeposedLeaderStoresState, &[DecidedByOldMetadata]),
     ];
     let profile_of = |seed, bug, is_planted: bool| {
         let profile = Profile::with_queue(seed, Emphasis::Calm);
         let queue = profile.queue.map(|queue| QueueProfile { diverges: false, ..queue });
         let planted = is_planted.then_some(Planted::Server(bug));
-        Profile { planted, queue, stalls_metadata: true, retention: true, min_in_sync: 2, ..profile }
+        Profile { planted, queue, stalls_metadata: true, retention: true, ..profile }
     };
     crate::histories::find_planted_bugs(bugs, profile_of, run);
 }

@@ -13,7 +13,6 @@ use odradek_tiering_tasks::reads::TimeQuery;
 use odradek_wire::ErrorCode;
 use odradek_wire::private::{ShareAnswer, ShareCall, ShareCallsRequest, ShareCallsResponse, ShareWriter};
 
-use crate::planted::PlantedBug;
 use crate::queues::Queues;
 use crate::queues::client::encoding::{decode_operation, encode_log, encode_result, key_of};
 use crate::queues::{leader, log_epochs};
@@ -110,9 +109,6 @@ pub(super) async fn answer(queues: &Arc<Queues>, sender: BrokerId, call: ShareCa
 /// Whether the broker that led the partition in `epoch` has lost the leadership since. It may have been fenced and have missed
 /// a change of the group's settings, so its writes must end even before a successor loads the state.
 fn is_deposed(queues: &Queues, key: TopicIdPartition, broker: BrokerId, epoch: LeaderEpoch) -> bool {
-    if queues.planted.has(PlantedBug::DeposedLeaderStoresState) {
-        return false;
-    }
     let image = queues.replicas.image();
     image.partition(key).is_some_and(|partition| partition.leader_epoch > epoch && partition.leader != Some(broker))
 }

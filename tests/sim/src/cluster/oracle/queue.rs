@@ -381,11 +381,6 @@ impl QueueChecker {
 }
 
 impl Acknowledgement {
-    /// When the broker has read it, unless it is a renewal, which is never stored.
-    pub(in crate::cluster) fn decided_at(&self) -> Option<u64> {
-        (self.verdict != AcknowledgeType::Renew).then_some(self.read.now)
-    }
-
     fn ending(&self) -> Option<Ending> {
         let is_dead = match self.verdict {
             AcknowledgeType::Accept | AcknowledgeType::Gap => false,

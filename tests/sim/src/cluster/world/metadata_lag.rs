@@ -1,16 +1,13 @@
 // SPDX-License-Identifier: Apache-2.0
 //! Checks that an acknowledged change of settings is in force, whichever setting it is: unfenced brokers have applied it, and a
-//! broker that lacks it neither deletes records nor finishes jobs.
+//! broker that lacks it deletes no records.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 
-use odradek_metadata::Image;
-use odradek_model::{BrokerId, LeaderEpoch, Offset, TopicIdPartition};
+use odradek_model::{BrokerId, Offset};
 
 use super::World;
 use crate::cluster::observation::ProcessObservation;
-use crate::cluster::process::Process;
 use crate::{Happening, ViolationKind};
 
 /// A deletion may rely on a catch-up that began this long before.
@@ -20,8 +17,8 @@ const DELETION_GRACE_MS: u64 = 3_000;
 pub(in crate::cluster) struct MetadataLag {
     /// The end of the latest stall of any broker's metadata.
     pub(in crate::cluster) stalled_until: u64,
-    /// When each change was acknowledged and the newest image then, by the end of the metadata that contains the change.
-    acknowledged: BTreeMap<Offset, (u64, Arc<Image>)>,
+    /// When each change was acknowledged, by the end of the metadata that contains the change.
+    acknowledged: BTreeMap<Offset, u64>,
     /// For each broker, the end of the newest image in which it was fenced or not registered.
     fenced_at: BTreeMap<usize, Offset>,
 }
@@ -33,10 +30,10 @@ impl MetadataLag {
 }
 
 impl World {
-    /// The time and the image of the first acknowledged change that a serving broker has not applied.
-    fn missed_change(&self, id: usize) -> Option<&(u64, Arc<Image>)> {
+    /// The time of the first acknowledged change that a serving broker has not applied.
+    fn missed_change(&self, id: usize) -> Option<u64> {
         let process = self.machines[id].process.as_ref().filter(|process| process.is_serving())?;
-        self.metadata_lag.acknowledged.range(process.applied_end() + 1..).next().map(|(_, change)| change)
+        self.metadata_lag.acknowledged.range(process.applied_end() + 1..).next().map(|(_, at)| *at)
     }
 
     pub(super) fn check_metadata_lag(&mut self, id: usize, observation: &ProcessObservation) {
@@ -55,7 +52,7 @@ impl World {
             | ProcessObservation::LogStartRaised { key, left: Some(_), .. }
                 if !self.machines[id].was_full =>
             {
-                if let Some((at, _)) = self.missed_change(id).filter(|(at, _)| at + DELETION_GRACE_MS < self.sim.now) {
+                if let Some(at) = self.missed_change(id).filter(|at| at + DELETION_GRACE_MS < self.sim.now) {
                     let reason = format!("{id} deletes records of {key:?} without the change acknowledged at {at}");
                     self.sim.violate(ViolationKind::DecidedByOldMetadata, reason);
                 }
@@ -65,7 +62,7 @@ impl World {
     }
 
     fn check_acknowledged_change(&mut self, end: Offset) {
-        self.metadata_lag.acknowledged.entry(end).or_insert((self.sim.now, Arc::clone(&self.newest_image)));
+        self.metadata_lag.acknowledged.entry(end).or_insert(self.sim.now);
         for (id, machine) in self.machines.iter().enumerate() {
             if !machine.process.as_ref().is_some_and(|process| process.is_serving() && process.applied_end() < end) {
                 continue;
@@ -77,25 +74,5 @@ impl World {
                 self.sim.violate(ViolationKind::ChangeNotInForce, reason);
             }
         }
-    }
-
-    /// Checks a broker that has stored an acknowledgement of jobs, which it had read at `read_at`.
-    pub(super) fn check_stored_decision(&mut self, id: usize, key: TopicIdPartition, read_at: u64) {
-        let Some((at, image)) = self.missed_change(id).filter(|(at, _)| *at < read_at) else { return };
-        // Only a broker with newer metadata can stop the write, and only until the writer is elected again.
-        let needs_informed_broker = self.profile.min_in_sync > 1
-            && self.metadata_lag.fenced_at.iter().all(|(other, end)| *other == id || *end < self.applied_end_of(id));
-        let deposed_in = |image: &Image| -> Option<LeaderEpoch> {
-            let partition = image.partition(key)?;
-            (partition.leader != Some(BrokerId(id as i32))).then_some(partition.leader_epoch)
-        };
-        if needs_informed_broker && deposed_in(image).is_some() && deposed_in(image) == deposed_in(&self.newest_image) {
-            let reason = format!("{id} decides about jobs of {key:?} without the change acknowledged at {at}");
-            self.sim.violate(ViolationKind::DecidedByOldMetadata, reason);
-        }
-    }
-
-    fn applied_end_of(&self, id: usize) -> Offset {
-        self.machines[id].process.as_ref().map_or(0, Process::applied_end)
     }
 }

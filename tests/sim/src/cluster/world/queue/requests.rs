@@ -194,9 +194,6 @@ impl World {
                 .trace(|| format!("{broker} answers {} acknowledgements in {key:?}: {code:?}", acknowledgements.len()));
             match code {
                 Some(ErrorCode::None) => {
-                    if let Some(read_at) = acknowledgements.iter().find_map(Acknowledgement::decided_at) {
-                        self.check_stored_decision(broker, key, read_at);
-                    }
                     let epoch = self.machines[broker].process.as_ref().and_then(|process| process.leader_epoch(key));
                     self.check_queue(key, |checker| {
                         acknowledgements.iter().try_for_each(|one| checker.confirmed(*one, epoch))
