@@ -309,6 +309,8 @@ impl SegmentRepair {
     fn trusts_own(&self, header: &BatchHeader) -> bool {
         match &self.proof {
             Proof::Offsets => self.continues_offsets(header),
+            // After a corrupt header, the damaged range also covers intact batches, which no follower may have fetched yet.
+            Proof::Bytes(_) if self.continues_offsets(header) => true,
             Proof::Bytes(damaged) => {
                 !damaged.iter().any(|range| range.start < header.next_offset() && range.end > header.base_offset)
             }

@@ -117,6 +117,19 @@ fn two_replicas_with_damage_in_neighbouring_batches_repair_each_other() {
 }
 
 #[test]
+fn a_compacted_log_keeps_its_intact_batches_after_a_corrupt_last_offset() {
+    let [(_, mut source), (disk, mut log)] = [1, 2].map(|seed| new_replica(seed, compacted()));
+    // The follower has fetched nothing after the batch that gets damaged.
+    source.truncate_to(1, NOW_MS).expect("truncated");
+    let before = content(&disk, &log);
+    disk.corrupt(&files(&disk, "log")[0], 26, 0x40);
+    assert!(matches!(log.reader().read(0, 700, Offset::MAX, true), Err(ReadError::CorruptBatch { .. })));
+    scrub(&mut log);
+    assert!(log.reader().damage()[0].offsets.end > 1);
+    assert!(repair(&mut log, &source).expect("repaired") && content(&disk, &log) == before);
+}
+
+#[test]
 fn a_read_that_overlaps_with_a_repair_skips_no_record() {
     let [(_, source), (disk, log)] = [1, 2].map(|seed| new_replica(seed, small_settings()));
     odradek_disk::remove_if_exists(&disk, &files(&disk, "log")[1]).expect("removed");
