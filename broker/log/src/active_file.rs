@@ -6,13 +6,14 @@
 //!   name refers to different content.
 //! - Files are closed without an fsync, so that an append never waits for another log. However, the kernel may forget a
 //!   failed write to a closed file. In that case it has also dropped the cached pages, so the next fsync detects the
-//!   failure by *reading back* the batches that were unsynced while the file was closed.
+//!   failure by *reading back* the batches that were unsynced while the file was closed. A mismatch is damage, and
+//!   flushes fail until the log has recorded it.
 //! - No lock is held during I/O, and a cache hit takes only the lock of the file concerned. Code that needs both locks
 //!   takes the cache's lock first.
 
 use crate::batch_order::offsets_error;
-use crate::directory::{LogDirectory, is_lost_file};
-use crate::error::FlushError;
+use crate::directory::LogDirectory;
+use crate::error::{FlushError, is_unreadable};
 use crate::file_names::FileKind;
 use crate::planted::PlantedBug;
 use crate::scan::{BatchScanner, ScanError};
@@ -53,6 +54,9 @@ struct FileState {
     synced: BatchEnd,
     /// The size when the file was last opened again. Unsynced batches below it have to be read back.
     reopened_size: u64,
+    /// The end of the file when the log last recorded damage in it. The repair verifies the batches before it, so a flush does
+    /// not read them back. Boxed, since nearly all files have none.
+    damaged: Option<Box<BatchEnd>>,
     /// Whether the file was used since the cache has last visited it.
     is_used: bool,
     /// Whether the file is in `Queues::to_sync`.
@@ -60,6 +64,16 @@ struct FileState {
 }
 
 impl FileState {
+    /// Where a flush begins to read back.
+    fn unverified_from(&self) -> BatchEnd {
+        self.damaged.as_deref().copied().filter(|end| end.position > self.synced.position).unwrap_or(self.synced)
+    }
+
+    /// Whether the log has recorded damage since the last write, so that a lost file is no news.
+    fn has_known_damage(&self) -> bool {
+        self.damaged.as_ref().is_some_and(|end| end.position >= self.written.position)
+    }
+
     fn needs_background_sync(&self) -> bool {
         self.written.position - self.synced.position > MAX_UNSYNCED_BYTES
     }
@@ -93,6 +107,7 @@ impl ActiveFile {
             written: synced,
             synced,
             reopened_size: 0,
+            damaged: None,
             is_used: false,
             is_queued: false,
         });
@@ -140,7 +155,7 @@ impl ActiveFile {
     }
 
     /// As [`Self::open`], but never returns the file of another topic. The caller keeps the handle until
-    /// [`Self::record_write`]. A lost file makes the log read-only: no retry can succeed, and only recovery reports the damage.
+    /// [`Self::record_write`].
     pub(crate) fn open_for_append(self: &Arc<Self>) -> Result<Arc<dyn DiskFile>, DiskError> {
         if let Some(handle) = self.handle() {
             return Ok(handle);
@@ -149,12 +164,6 @@ impl ActiveFile {
         let closed = || DiskError::new(DiskOperation::Open, &self.path(), io::Error::other("the log is closed"));
         if self.directory.is_closed() {
             return Err(closed());
-        }
-        if let Err(error) = &opened
-            && is_lost_file(error)
-        {
-            tracing::error!(%error, "active segment is lost; log is read-only until the broker restarts");
-            self.directory.mark_failed();
         }
         opened?.ok_or_else(closed)
     }
@@ -179,6 +188,16 @@ impl ActiveFile {
 
     pub(crate) fn record_write(&self, end: BatchEnd) {
         self.state.lock().written = end;
+    }
+
+    /// To be called after the log has recorded damage in the file. Also closes the handle: it may refer to a deleted file, in
+    /// which further batches would be lost.
+    pub(crate) fn mark_damaged(&self) {
+        let mut state = self.state.lock();
+        state.damaged = Some(Box::new(state.written));
+        let handle = state.handle.take();
+        drop(state);
+        drop(handle);
     }
 
     /// To be called before retention deletes the file, which may fail.
@@ -215,13 +234,16 @@ impl ActiveFile {
         }
         let handle = match self.open() {
             Err(error) if error.is_not_found() && self.state.lock().name != NameState::Valid => None,
+            Err(error) if is_unreadable(&error) && self.state.lock().has_known_damage() => None,
             opened => opened?,
         };
         let Some(handle) = handle else { return Ok(false) };
-        let FileState { written, synced, reopened_size, .. } = *self.state.lock();
+        let state = self.state.lock();
+        let (written, unverified, reopened_size) = (state.written, state.unverified_from(), state.reopened_size);
+        drop(state);
         handle.sync()?;
         let reopened_size = if planted.has(PlantedBug::ClosedFileNotReadBack) { 0 } else { reopened_size };
-        let verified = read_back(&*handle, synced, reopened_size);
+        let verified = read_back(&*handle, unverified, reopened_size);
         let mut state = self.state.lock();
         match verified {
             Ok(()) => state.synced = written,

@@ -141,6 +141,8 @@ struct Source {
     position: u64,
     /// The offset after the last visited batch.
     next_offset: Offset,
+    /// The end of the damage that was given up by raising the log start, or 0. The pass drops all batches below it unread.
+    given_up_end: Offset,
 }
 
 /// Successive segments that become one.
@@ -275,9 +277,12 @@ impl CleaningPass {
             Ok(loaded) => {
                 let reader = LogReader::new(&self.shared);
                 self.transactions.start_segment(&reader, segment.base_offset, end_offset)?;
-                let position = u64::from(loaded.indexes.position_of(from));
+                let deleted = segment.base_offset..reader.local_start().0.min(end_offset - 1);
+                let ends = self.shared.damage.within(&deleted).into_iter().map(|damage| damage.offsets.end);
+                let given_up_end = ends.filter(|end| *end <= deleted.end).max().unwrap_or(0);
+                let position = u64::from(loaded.indexes.position_of(from.max(given_up_end - 1)));
                 let next_offset = segment.base_offset;
-                Ok(Some(Source { segment: (segment, loaded), end_offset, position, next_offset }))
+                Ok(Some(Source { segment: (segment, loaded), end_offset, position, next_offset, given_up_end }))
             }
             Err(_) if segment.is_deleted() => Ok(None),
             Err(error) => Err(error.into()),
@@ -492,7 +497,7 @@ impl Source {
             if header.next_offset() > order.end_offset {
                 return Err(offsets_error(&header).into());
             }
-            let goes_on = visit(&header, &mut scanner)?;
+            let goes_on = header.next_offset() <= self.given_up_end || visit(&header, &mut scanner)?;
             if goes_on {
                 order.skip(&header);
                 scanner.skip(&header);

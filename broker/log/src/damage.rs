@@ -46,6 +46,15 @@ pub struct LogDamage {
     pub reason: String,
 }
 
+impl LogDamage {
+    /// The offset after this range and all of the sorted `others` that follow it without an intact record in between.
+    pub fn end_with(&self, others: &[Self]) -> Offset {
+        others
+            .iter()
+            .fold(self.offsets.end, |end, other| if other.offsets.contains(&end) { other.offsets.end } else { end })
+    }
+}
+
 impl fmt::Display for LogDamage {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { file, offsets, reason, .. } = self;

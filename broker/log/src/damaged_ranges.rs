@@ -1,8 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 //! Tracks the ranges of offsets that a log cannot serve, although it contains records before and after them.
 //!
-//! Only recovery and verification record a damaged range. A failed read merely marks its segment as suspected, because
-//! the read knows neither how far the damage extends nor whether the error is permanent.
+//! Recovery, verification and the search for lost files record damaged ranges. A failed read merely marks its segment as
+//! suspected, because the read knows neither how far the damage extends nor whether the error is permanent.
 //!
 //! The file `damaged-segments` lists one offset from each range. At the next start, the log verifies those segments
 //! again instead of trusting stored ranges, so it also notices when an administrator has restored a file.
@@ -10,11 +10,9 @@
 use crate::checkpoint::{checkpoint_lines, checkpoint_text};
 use crate::damage::{DamageKind, LogDamage};
 use crate::directory::LogDirectory;
-use crate::error::ReadError;
+use crate::error::{ReadError, is_unreadable};
 use crate::file_names::FileKind;
-use odradek_disk::{
-    Disk, DiskError, DiskErrorKind, DiskOperation, read_small_file, remove_if_exists, write_file_durably,
-};
+use odradek_disk::{Disk, DiskError, DiskErrorKind, read_small_file, remove_if_exists, write_file_durably};
 use odradek_model::Offset;
 use parking_lot::Mutex;
 use std::ops::Range;
@@ -76,6 +74,15 @@ pub(crate) fn read_damaged_segments(disk: &dyn Disk, dir: &Path) -> Result<Vec<O
     };
     let lines = bytes.as_deref().and_then(checkpoint_lines);
     Ok(lines.into_iter().flatten().filter_map(|line| line.parse().ok()).collect())
+}
+
+/// Replaces the file, or removes it if there are no offsets.
+pub(crate) fn write_damaged_segments(directory: &LogDirectory, offsets: &[Offset]) -> Result<(), DiskError> {
+    let (disk, path) = (&*directory.disk, directory.path.join(DAMAGED_SEGMENTS));
+    if offsets.is_empty() {
+        return remove_if_exists(disk, &path);
+    }
+    write_file_durably(disk, &path, checkpoint_text(offsets.iter().map(Offset::to_string)).as_bytes())
 }
 
 impl DamagedRanges {
@@ -233,21 +240,9 @@ impl DamagedRanges {
         let Some(stored) = stored.as_mut().filter(|stored| **stored != offsets && !directory.is_closed()) else {
             return;
         };
-        let (disk, path) = (&*directory.disk, directory.path.join(DAMAGED_SEGMENTS));
-        let written = if offsets.is_empty() {
-            remove_if_exists(disk, &path)
-        } else {
-            write_file_durably(disk, &path, checkpoint_text(offsets.iter().map(Offset::to_string)).as_bytes())
-        };
-        match written {
+        match write_damaged_segments(directory, &offsets) {
             Ok(()) => *stored = offsets,
             Err(error) => tracing::warn!(%error, "cannot store the list of damaged segments for the next start"),
         }
     }
-}
-
-/// Whether a file is missing, or the device cannot read it. A lack of resources is never damage.
-pub(crate) fn is_unreadable(error: &DiskError) -> bool {
-    error.is_not_found()
-        || (error.operation == DiskOperation::Read && !error.is_lack_of_resources() && !error.is_gate_closed())
 }

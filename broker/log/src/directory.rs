@@ -64,10 +64,6 @@ impl LogDirectory {
         {
             *has_failed_sync = true;
             self.mark_failed();
-            if error.0.is_gate_closed() {
-                // `odradek dev` has killed this broker. No fsync has run, and no marker can be written.
-                return synced;
-            }
             let dir = self.path.display();
             if let Err(error) = mark_failed_sync(&*self.disk, &self.path) {
                 tracing::error!(%error, %dir, "cannot mark the failed fsync for the next start");

@@ -70,6 +70,12 @@ impl LogError {
         matches!(self, Self::Disk(error) if matches!(error.kind, DiskErrorKind::NoSpace | DiskErrorKind::TooManyOpenFiles))
     }
 
+    /// Whether a file of the log is missing or has lost its content. The same call may succeed after a repair, unless the log
+    /// [has failed](crate::Log::has_failed).
+    pub fn is_damage(&self) -> bool {
+        matches!(self, Self::Disk(error) if is_unreadable(error))
+    }
+
     /// Whether a file could not be opened. That leaves the log as it was, unless the log
     /// [has failed](crate::Log::has_failed).
     pub fn is_failed_open(&self) -> bool {
@@ -203,9 +209,21 @@ pub enum ReadError {
 pub struct FlushError(#[from] pub DiskError);
 
 impl FlushError {
-    /// Whether no fsync has failed: the process could not open another file. The log stays writable, and a later flush may
-    /// succeed.
+    /// Whether no fsync has failed: the process could not open another file, the flush has [found damage](Self::is_damage), or
+    /// `odradek dev` has killed the broker. The log stays writable, and a later flush may succeed.
     pub fn is_retriable(&self) -> bool {
-        self.0.kind == DiskErrorKind::TooManyOpenFiles
+        self.0.kind == DiskErrorKind::TooManyOpenFiles || self.is_damage() || self.0.is_gate_closed()
     }
+
+    /// Whether a file is missing, or lacks batches that were written to it. Flushes fail until the log has recorded the damage,
+    /// so the caller passes the error to [`LogReader::suspect_file`](crate::LogReader::suspect_file).
+    pub fn is_damage(&self) -> bool {
+        is_unreadable(&self.0)
+    }
+}
+
+/// Whether a file is missing, or the device cannot read it. A lack of resources is never damage.
+pub(crate) fn is_unreadable(error: &DiskError) -> bool {
+    error.is_not_found()
+        || (error.operation == DiskOperation::Read && !error.is_lack_of_resources() && !error.is_gate_closed())
 }

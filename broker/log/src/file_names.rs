@@ -11,6 +11,8 @@ pub(crate) const LEADER_EPOCH_CHECKPOINT: &str = "leader-epoch-checkpoint";
 pub(crate) const INDEX_CHECKSUM: &str = "index-checksum";
 /// The removal offset ([`crate::LogReader::removal_offset`]). Kafka ignores it.
 pub(crate) const REMOVAL_CHECKPOINT: &str = "removal-offset-checkpoint";
+/// Follows the first offset in the name of a file that keeps the damaged end of a log. Kafka ignores it.
+pub(crate) const CUT_SUFFIX: &str = ".log.cut";
 /// Topic id.
 pub(crate) const PARTITION_METADATA: &str = "partition.metadata";
 

@@ -47,6 +47,7 @@ mod batch_order;
 mod cache;
 mod checkpoint;
 mod cleaner;
+mod cut_files;
 mod damage;
 mod damaged_ranges;
 mod directory;

@@ -6,6 +6,7 @@ mod append;
 mod integrity;
 mod leader_epochs;
 mod local_deletion;
+mod lost_files;
 mod maintenance;
 #[cfg(test)]
 mod properties;
@@ -117,6 +118,7 @@ pub struct Log {
     pub(crate) disk: Arc<dyn Disk>,
     pub(crate) cache: Arc<SegmentCache>,
     pub(crate) dir: Arc<Path>,
+    pub(crate) topic_id: TopicId,
     pub(crate) settings: LogSettings,
     pub(crate) shared: Arc<SharedState>,
     /// The same segments as in `shared`, for access without the lock.
@@ -317,6 +319,7 @@ impl Log {
             disk,
             cache,
             dir,
+            topic_id,
             settings,
             shared,
             segments: recovered.segments,
@@ -572,9 +575,7 @@ impl Log {
     /// state cannot be written for a reason other than a full volume.
     pub fn close_clean(&mut self) -> Result<(), LogError> {
         self.check_writable()?;
-        if self.needs_flush_to_close() {
-            self.flush().map_err(|error| LogError::Disk(error.0))?;
-        }
+        self.flush_to_close()?;
         let active = self.active().clone();
         if active.size() == 0 || (self.closed_end == Some(self.end) && self.truncations == 0) {
             return Ok(());

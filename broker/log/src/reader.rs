@@ -81,14 +81,22 @@ impl SharedState {
         }
     }
 
-    /// See [`DamagedRanges::record`].
+    /// See [`DamagedRanges::record`]. `offsets` begin at the base offset of a segment.
     pub(crate) fn record_damage(
         &self,
         offsets: &Range<Offset>,
         found: Vec<DamagedRange>,
         check: impl FnOnce() -> Result<(), ReadError>,
     ) -> Result<(), ReadError> {
-        if self.damage.record(&self.directory, offsets, found, check)? {
+        let is_damaged = !found.is_empty();
+        let is_new = self.damage.record(&self.directory, offsets, found, check)?;
+        if is_damaged
+            && let Some(segment) = self.segments().iter().find(|segment| segment.base_offset == offsets.start)
+            && let Some(file) = segment.active_file()
+        {
+            file.mark_damaged();
+        }
+        if is_new {
             self.cache.count_damage_event();
         }
         Ok(())

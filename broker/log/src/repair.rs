@@ -12,6 +12,8 @@
 //!   without a gap.
 //! - In a compacted log, the other replica may have kept more or fewer records. Its batch must therefore match the
 //!   damaged bytes in all fields but one.
+//! - If the other replica is damaged too, its log cannot be copied instead. Its batches are then also accepted if it has
+//!   compacted at least as far as this log, and they fill the damaged range exactly.
 //!
 //! This module must not depend on where the batches come from.
 
@@ -27,6 +29,7 @@ use crate::partition_files::{read_producer_snapshot, write_producer_snapshot};
 use crate::producers::{ProducerReplay, ProducerStateManager};
 use crate::reader::{LogReader, LogSlice};
 use crate::scan::{BatchScanner, ScanError, control_record};
+use crate::seals::StoredSeals;
 use crate::segment::Segment;
 use odradek_disk::{DiskError, DiskFile, OpenMode};
 use odradek_model::{Offset, Timestamp};
@@ -59,8 +62,21 @@ enum Proof {
     Offsets,
     /// It nearly equals the damaged bytes. The segment's own batches within these ranges need the same proof.
     Bytes(Vec<Range<Offset>>),
-    /// There is none: batches of a compacted segment are missing or outdated.
+    /// There is none: the compacted segment is an outdated copy.
     Impossible,
+}
+
+/// What another replica's batches must meet in [`SegmentRepair::fill`].
+#[derive(Debug, Clone, Copy)]
+struct SizeProof {
+    /// The size of the segment before the damage.
+    size: u64,
+    /// Where it ended. Later offsets belong to further lost segments.
+    end_offset: Offset,
+    /// A replica that has compacted up to this offset holds no value that this log has removed.
+    compacted_end: Offset,
+    /// Whether a batch relies on this proof, so that the new segment must get exactly that size.
+    is_used: bool,
 }
 
 /// The repair of one segment, which runs beside the log's writer. Dropping it deletes its temporary files.
@@ -79,6 +95,8 @@ pub struct SegmentRepair {
     log_start: Offset,
     epochs: LeaderEpochs,
     proof: Proof,
+    /// `None` if no seal describes the segment.
+    size_proof: Option<SizeProof>,
     /// Finds the aborted transactions. `None` if no snapshot tells which ones are open at the start of the segment.
     replay: Option<ProducerReplay>,
     /// Offsets of the producer snapshots within the segment. They show where lost segments have started.
@@ -127,7 +145,7 @@ impl Log {
     /// Fails if the log is read-only, or on an I/O error, for example because the volume has no space for the new
     /// segment.
     pub fn start_repair(&mut self, from: Offset, now_ms: Timestamp) -> Result<Option<SegmentRepair>, LogError> {
-        self.check_writable()?;
+        self.replace_lost_files()?;
         let mut damage = self.reader().damage();
         let Some(first) = damage.iter().find(|damage| damage.offsets.end > from) else { return Ok(None) };
         let at = self.segments.partition_point(|segment| segment.base_offset <= first.offsets.start).saturating_sub(1);
@@ -142,11 +160,12 @@ impl Log {
         damage.retain(|damage| damage.offsets.start < end_offset && damage.offsets.end > base);
         let proof = if !self.may_have_gaps() && self.settings.compaction.is_none() {
             Proof::Offsets
-        } else if damage.iter().all(|damage| damage.kind == DamageKind::Corrupt) {
+        } else if damage.iter().all(|damage| damage.kind != DamageKind::Outdated) {
             Proof::Bytes(damage.into_iter().map(|damage| damage.offsets).collect())
         } else {
             Proof::Impossible
         };
+        let size_proof = if matches!(proof, Proof::Bytes(_)) { self.size_proof(&segment, end_offset) } else { None };
         let file = match self.disk.open(&segment.path, OpenMode::Read).and_then(|file| Ok((file.len()?, file))) {
             Ok((len, file)) => Some((file, len)),
             Err(error) if error.is_lack_of_resources() => return Err(error.into()),
@@ -169,6 +188,7 @@ impl Log {
             log_start: self.local_start().0,
             epochs: LeaderEpochs::clone(&self.epochs),
             proof,
+            size_proof,
             replay,
             snapshots: self.snapshots.range(base + 1..end_offset).copied().collect(),
             segment_bytes: u64::from(self.settings.segment_bytes),
@@ -176,6 +196,14 @@ impl Log {
             writer: Some(SegmentWriter::create(&self.shared, &self.dir, base, interval, FileKind::repaired_path)?),
             finished: None,
         }))
+    }
+
+    /// A segment that was lost before the start has its seal only in the file.
+    fn size_proof(&self, segment: &Segment, end_offset: Offset) -> Option<SizeProof> {
+        let from_file = || StoredSeals::load(&*self.disk, &self.dir).ok()?.latest.remove(&segment.base_offset);
+        let seal = segment.stored_seal().or_else(from_file).filter(|seal| seal.end_offset <= end_offset)?;
+        let compacted_end = self.reader().compacted_end().max(self.removal_offset()).max(self.first_dirty_offset);
+        Some(SizeProof { size: seal.size, end_offset: seal.end_offset, compacted_end, is_used: false })
     }
 
     /// Replaces the damaged segment by the [complete](RewriteProgress::Complete) new one. Returns false, and changes nothing,
@@ -277,7 +305,30 @@ impl SegmentRepair {
         Ok(self.position > start)
     }
 
-    /// The size of the batches that [`Self::patch`] has added.
+    /// Adds the batches of a replica that has compacted its log up to `compacted_end`, where [`Self::patch`] finds no proof.
+    /// The segment is then complete only if it gets its original size, which shows that this replica has removed no more than
+    /// the damaged one. Returns whether a batch was added. Blocks.
+    ///
+    /// # Errors
+    /// Fails if the new segment cannot be written. The repair must be dropped then.
+    pub fn fill(&mut self, records: &[u8], compacted_end: Offset) -> Result<bool, LogError> {
+        let (Proof::Bytes(damaged), Some(proof)) = (&self.proof, &mut self.size_proof) else { return Ok(false) };
+        let range = damaged.iter().find(|range| range.contains(&self.next_offset));
+        let Some(end) = range.map(|range| range.end).filter(|_| compacted_end >= proof.compacted_end) else {
+            return Ok(false);
+        };
+        proof.is_used = true;
+        let start = self.position;
+        for batch in Batches::new(records).map_while(Result::ok) {
+            if batch.header.next_offset() > end || !self.append(&batch)? {
+                break;
+            }
+        }
+        self.patched_bytes += self.position - start;
+        Ok(self.position > start)
+    }
+
+    /// The size of the batches that other replicas have supplied.
     pub fn patched_bytes(&self) -> u64 {
         self.patched_bytes
     }
@@ -289,6 +340,7 @@ impl SegmentRepair {
     /// Beyond the end of the damaged file, the offsets may belong to several lost segments. Each gets a file again.
     fn is_complete(&self) -> bool {
         let starts_segment = self.snapshots.contains(&self.next_offset) || self.position >= self.segment_bytes;
+        let starts_segment = self.size_proof.map_or(starts_segment, |proof| self.next_offset == proof.end_offset);
         self.next_offset >= self.end_offset || (self.position >= self.own_len().max(1) && starts_segment)
     }
 
@@ -342,7 +394,11 @@ impl SegmentRepair {
         let has_epoch = header.base_offset < self.log_start
             || self.epochs.epoch_at(header.base_offset) == Some(header.partition_leader_epoch);
         let is_replayable = self.replay.is_some() || !header.is_transactional();
-        if !(is_within && has_epoch && is_replayable) {
+        let end = self.position + batch.bytes.len() as u64;
+        let has_size = self.size_proof.filter(|proof| proof.is_used).is_none_or(|proof| {
+            end <= proof.size && end.cmp(&proof.size) == header.next_offset().cmp(&proof.end_offset)
+        });
+        if !(is_within && has_epoch && is_replayable && has_size) {
             return Ok(false);
         }
         let (Ok(control), Some(writer)) = (batch.verify().and_then(|()| control_record(batch)), &mut self.writer)

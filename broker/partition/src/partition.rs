@@ -602,7 +602,8 @@ impl Partition {
                 }
                 self.advance_high_watermark()
             }
-            Err(error) if error.is_retriable() => Vec::new(),
+            // With `flush.messages=1`, a later flush would acknowledge the records that this one has found to be lost.
+            Err(error) if error.is_retriable() && !(error.is_damage() && self.awaits_flush_to_commit()) => Vec::new(),
             Err(error) => {
                 let TopicPartition { topic, partition } = &self.id.topic_partition;
                 tracing::error!(%topic, partition, %error, "log flush failed; closing the replica");
@@ -665,6 +666,10 @@ impl Partition {
     /// Whether records must be flushed before they become visible and are acknowledged.
     fn flushes_every_record(&self) -> bool {
         self.settings.flush_messages.is_some_and(|messages| messages <= 1)
+    }
+
+    fn awaits_flush_to_commit(&self) -> bool {
+        self.flushes_every_record() && self.log.log_end_offset() > self.log.recovery_point().max(self.high_watermark)
     }
 
     fn is_flush_due(&self) -> bool {

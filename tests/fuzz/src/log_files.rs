@@ -39,6 +39,8 @@ pub fn check(input: &mut Unstructured<'_>) -> Result<()> {
         compare_records(&log, &VALID);
     }
 
+    read_as_cut_files(&files);
+
     let (start, end) = (log.local_start().0, log.log_end_offset());
     assert!(start <= end, "the log starts at {start} and ends at {end}");
     let offset = start.saturating_add(input.int_in_range(0..=40)?).min(end);
@@ -136,6 +138,17 @@ fn read_all(log: &Log) {
         }
     }
     panic!("reads at offset {from} do not reach the log end {end}");
+}
+
+/// If recovery had cut the segments off, a repair would get only intact batches from them.
+fn read_as_cut_files(files: &Files) {
+    let cut = Files(files.0.iter().map(|(name, bytes)| (format!("{name}.cut"), bytes.clone())).collect());
+    let mut log = open(&cut.to_disk(Path::new(FOLDER)), false, 0, 0).expect("the log has no files");
+    for offset in 0..30 {
+        let bytes = log.reader().read_cut_files(offset, 200).expect("the disk has no faults");
+        assert!(Batches::new(&bytes).all(|batch| batch.is_ok_and(|batch| batch.verify().is_ok())));
+        log.extend_cut_end(&bytes, 2, NOW_MS).expect("the disk has no faults");
+    }
 }
 
 /// After files were only deleted or shortened, a read at each offset returns its original batch or an error.

@@ -78,6 +78,9 @@ impl Log {
         // Retention deletes only the oldest segments, so all others are there if the first one is.
         let Some(first) = first else { return Ok(false) };
         self.swap_segments(first..first + sources.len(), cleaned)?;
+        // The pass has dropped the damage below the log start.
+        self.shared
+            .forget_damage(cleaned.base_offset..cleaned.end_offset.min(self.local_start().0).max(cleaned.base_offset));
         Ok(true)
     }
 

@@ -304,10 +304,10 @@ impl Log {
         self.shared.check_space_and_inodes(&active.path, self.space_to_append(active.size(), bytes))?;
         if self.epochs.needs_store() {
             self.dir_version += 1;
-            self.epochs.store(&*self.disk, &self.dir)?;
+            self.epochs.store(&*self.disk, &self.dir).inspect_err(|error| self.reader().suspect_file(error))?;
         }
         let position = active.size();
-        let file = self.active_file.open_for_append()?;
+        let file = self.active_file.open_for_append().inspect_err(|error| self.reader().suspect_file(error))?;
         if let Err(error) = file.write_pieces_at(pieces, position) {
             return Err(self.undo_write(&*file, position, error));
         }
@@ -377,7 +377,11 @@ impl Log {
         let needed = Space { bytes: seal.bytes + append.bytes + BLOCK_BYTES, inodes: seal.inodes + append.inodes + 1 };
         self.shared.check_space_and_inodes(&self.dir, needed)?;
         let fits = SegmentIndexes::fits(self.end, header.last_offset());
-        self.roll(if fits { self.end } else { header.base_offset }, now_ms).map_err(append_error)
+        let rolled = self.roll(if fits { self.end } else { header.base_offset }, now_ms);
+        if let Err(LogError::Disk(error)) = &rolled {
+            self.reader().suspect_file(error);
+        }
+        rolled.map_err(append_error)
     }
 
     /// Whether the batch does not fit into the active segment (`LogSegment.shouldRoll` in Kafka): the segment or an index is

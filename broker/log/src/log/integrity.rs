@@ -108,7 +108,14 @@ impl Log {
         // The entries of replaced segments are the only evidence of an outdated one, so they stay while the log is damaged.
         let has_room = |entries| entries < 2 * self.segments.len() + SPARE_ENTRIES || self.shared.is_damaged();
         if self.seals.entries().is_some_and(has_room) {
-            report_failure(self.seals.append((&*self.disk, &self.dir), &[*seal]));
+            match self.seals.append((&*self.disk, &self.dir), &[*seal]) {
+                // The earlier segments may be gone too. Without the seals, a start would take their loss for a deletion.
+                Err(error) if error.is_not_found() => {
+                    self.reader().suspect_file(&error);
+                    self.store_all_seals();
+                }
+                appended => report_failure(appended),
+            }
         } else {
             self.store_all_seals();
         }

@@ -5,7 +5,7 @@
 use crate::active_file::BatchEnd;
 use crate::batch_order::{BatchOrder, offsets_error};
 use crate::epochs::LeaderEpochs;
-use crate::error::LogError;
+use crate::error::{LogError, ReadError};
 use crate::file_names::FileKind;
 use crate::index::{IndexBuilder, SegmentIndexes};
 use crate::log::Log;
@@ -61,7 +61,8 @@ impl Log {
     /// 256 segments.
     ///
     /// # Errors
-    /// Fails if the log is read-only, or if an I/O error prevents rolling or deleting a segment.
+    /// Fails if the log is read-only, or if an I/O error prevents rolling or deleting a segment. Also fails if the age of
+    /// the oldest segment cannot be read, and then asks for its verification.
     pub fn apply_retention(&mut self, now_ms: Timestamp, high_watermark: Offset) -> Result<DeletedSegments, LogError> {
         self.check_writable()?;
         self.producers.expire(now_ms, self.settings.producer_id_expiration_ms);
@@ -78,9 +79,14 @@ impl Log {
                 break;
             }
             let below_start = segment_end <= self.local_start().0;
-            let too_much = self.settings.retention_bytes.is_some() && excess >= size && size > 0;
-            if !(below_start || too_much || self.is_expired(self.timed_segment(at), now_ms)) {
-                break;
+            // A lost first segment is empty, and must not keep the later ones.
+            let too_much = excess >= size.max(1);
+            if !(below_start || too_much) {
+                match self.is_expired(self.timed_segment(at), now_ms) {
+                    Ok(true) => {}
+                    Err(error) if count == 0 => return Err(error.into()),
+                    Ok(false) | Err(_) => break,
+                }
             }
             excess = excess.saturating_sub(size);
             count += 1;
@@ -149,21 +155,12 @@ impl Log {
         self.segments[at..].windows(2).find(is_intact).map_or(self.active(), |pair| &pair[0])
     }
 
-    /// Whether the newest record of the segment is older than `retention.ms`. A segment that cannot be read is kept for
-    /// an administrator to look at.
-    fn is_expired(&self, segment: &Segment, now_ms: Timestamp) -> bool {
-        let Some(retention_ms) = self.settings.retention_ms else { return false };
-        let newest = match segment.newest_timestamp(&*self.disk, &self.cache) {
-            Ok(newest) => newest,
-            Err(error) => {
-                tracing::error!(
-                    %error, path = %segment.path.display(),
-                    "cannot read segment for retention; keeping it"
-                );
-                return false;
-            }
-        };
-        now_ms.saturating_sub(newest) > retention_ms
+    /// Whether the newest record of the segment is older than `retention.ms`.
+    fn is_expired(&self, segment: &Segment, now_ms: Timestamp) -> Result<bool, ReadError> {
+        let Some(retention_ms) = self.settings.retention_ms else { return Ok(false) };
+        let newest =
+            segment.newest_timestamp(&*self.disk, &self.cache).inspect_err(|error| self.shared.suspect(error))?;
+        Ok(now_ms.saturating_sub(newest) > retention_ms)
     }
 
     /// Raises the log start offset (DeleteRecords) and deletes segments below it, also the active one. Does nothing if

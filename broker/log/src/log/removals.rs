@@ -140,7 +140,7 @@ impl Log {
         }
     }
 
-    fn store_removal_offset(&mut self, offset: Offset) -> Result<(), DiskError> {
+    pub(super) fn store_removal_offset(&mut self, offset: Offset) -> Result<(), DiskError> {
         // After an error the file has either offset, so the next call writes it again.
         self.removals.is_stale = true;
         let Removals { is_pending, compacted_end, has_unknown_passes, .. } = self.removals;

@@ -5,7 +5,7 @@
 //! removed bytes in files named `<offset>.log.cut`, since they may be the last copy of those records.
 
 use crate::error::LogError;
-use crate::file_names::FileKind;
+use crate::file_names::{CUT_SUFFIX, FileKind};
 use crate::partition_files::read_producer_snapshot;
 use crate::recovery::{ListedFiles, LogLoader, ValidLog};
 use crate::recovery_report::LogRecoveryReport;
@@ -93,6 +93,6 @@ impl LogLoader<'_> {
     }
 
     fn cut_path(&self, offset: Offset) -> PathBuf {
-        self.dir.join(format!("{offset:020}.log.cut"))
+        self.dir.join(format!("{offset:020}{CUT_SUFFIX}"))
     }
 }

@@ -8,8 +8,8 @@
 
 use crate::batch_order::{BatchOrder, offsets_error};
 use crate::damage::{CHECKED_FROM, DamageKind, LogDamage};
-use crate::damaged_ranges::is_unreadable;
 use crate::epochs::{EpochEntry, LeaderEpochs};
+use crate::error::is_unreadable;
 use crate::file_names::LEADER_EPOCH_CHECKPOINT;
 use crate::index::SegmentIndexes;
 use crate::scan::{BatchScanner, ScanBuffer, ScanError};

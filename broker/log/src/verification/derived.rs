@@ -5,8 +5,7 @@
 //! entry is checked against its batch, instead of comparing the stored files with rebuilt ones.
 
 use crate::aborted::AbortedTransaction;
-use crate::damaged_ranges::is_unreadable;
-use crate::error::{LogError, ReadError};
+use crate::error::{LogError, ReadError, is_unreadable};
 use crate::file_names::FileKind;
 use crate::index::{IndexBuilder, REBUILT_INDEX_INTERVAL, SegmentIndexes};
 use crate::partition_files::read_producer_snapshot;

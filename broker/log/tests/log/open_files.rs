@@ -65,7 +65,7 @@ fn a_truncation_does_not_hide_a_lost_write() {
     let (disk, _, [mut log, _other]) = written_logs(1000);
     disk.corrupt(Path::new(SEGMENT), 600, 1);
     append(&mut log);
-    assert!(log.truncate_to(1, NOW_MS).is_err() && log.has_failed());
+    assert!(log.truncate_to(1, NOW_MS).is_err_and(|error| error.is_damage()) && log.recovery_point() == 0);
 }
 
 #[test]
@@ -96,7 +96,7 @@ fn a_file_that_is_lost_or_shortened_while_closed_gets_no_append() {
             disk.remove_file(Path::new(SEGMENT)).expect("removed");
         }
         assert!(log.append(batch(NOW_MS, b"a"), 0, NOW_MS).is_err());
-        assert!(log.has_failed(), "it would lead and refuse all appends for ever");
+        assert_eq!(log.reader().take_suspected_offset(), Some(0), "it would lead and refuse all appends for ever");
         assert!(log.flush_handle().run().is_err());
     }
 }

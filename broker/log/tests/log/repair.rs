@@ -2,14 +2,17 @@
 //! The repair of damaged segments from another replica: the result is the log as it was, after any damage and any crash.
 
 use std::path::Path;
+use std::sync::Arc;
 
 use odradek_disk::{Disk, OpenMode, Outage, SimulatedDisk, read_small_file};
-use odradek_log::{AbortedTransaction, Log, LogError, LogSettings, ReadError, RewriteProgress, VerificationStep};
+use odradek_log::{
+    AbortedTransaction, Log, LogError, LogSettings, ReadError, RewriteProgress, SegmentCache, VerificationStep,
+};
 use odradek_model::{Offset, ProducerIdAndEpoch, TransactionVersion};
 use odradek_records::{BatchBuilder, BatchOptions, TransactionMarker};
 
 use crate::cleaner::passes::{clean, compacted, put};
-use crate::harness::{DIR, NOW_MS, files, new_disk, open, options, small_settings};
+use crate::harness::{DIR, NOW_MS, batch, files, new_disk, open, open_numbered, options, small_settings};
 
 /// A flushed log of several segments and leader epochs. Its transactions span segments, and every second one is aborted.
 fn new_replica(seed: u64, settings: LogSettings) -> (SimulatedDisk, Log) {
@@ -205,4 +208,95 @@ fn a_replica_that_has_diverged_is_no_source() {
     source.truncate_to(source.log_end_offset() - 1, NOW_MS).expect("truncated");
     put(&mut source, 4, NOW_MS, "key", Some(b"committed"));
     assert!(repair(&mut log, &source).expect("repaired") && !log.reader().is_damaged());
+}
+
+/// A log of five batches that were never fsynced, and whose file is closed.
+fn idle_replica(seed: u64) -> (SimulatedDisk, Log) {
+    let (disk, cache) = (new_disk(seed), Arc::new(SegmentCache::default()));
+    let mut log = open_numbered(&disk, &cache, 0, LogSettings::default());
+    for number in 0..5 {
+        log.append(batch(NOW_MS, &[number; 500]), 0, NOW_MS).expect("appended");
+    }
+    (0..3).for_each(|_| cache.close_idle_files(&|| false).expect("closed"));
+    (disk, log)
+}
+
+#[test]
+fn damage_that_a_flush_or_a_clean_shutdown_finds_is_repaired() {
+    for (is_deleted, is_stopping) in [(false, false), (false, true), (true, false), (true, true)] {
+        let [(_, source), (disk, mut log)] = [1, 2].map(idle_replica);
+        let before = content(&disk, &log);
+        disk.corrupt(&files(&disk, "log")[0], 580, 1);
+        if is_deleted {
+            disk.remove_dir_all(Path::new(DIR)).expect("removed");
+        }
+        if is_stopping {
+            log.reader().close();
+            log.close_clean().expect("closed");
+            drop(log);
+            log = open(&disk, options(LogSettings::default(), true, 5, 0)).0;
+        } else {
+            assert!(log.flush().is_err_and(|error| error.is_damage()) && log.recovery_point() == 0);
+            scrub(&mut log);
+        }
+        assert!(log.reader().is_damaged() && repair(&mut log, &source).expect("repaired"));
+        let log = restart(&disk, log, Outage::ProcessDeath);
+        assert!(content(&disk, &log) == before, "deleted: {is_deleted}, stopping: {is_stopping}");
+    }
+}
+
+#[test]
+fn a_hole_in_a_compacted_segment_is_filled_only_with_the_batches_that_it_had() {
+    for is_source_compacted in [false, true] {
+        let [(_, mut source), (disk, mut log)] = [1, 2].map(|seed| new_replica(seed, compacted()));
+        clean(&mut log, NOW_MS).expect("there are dirty segments");
+        if is_source_compacted {
+            clean(&mut source, NOW_MS).expect("there are dirty segments");
+        }
+        let before = content(&disk, &log);
+        disk.remove_file(&files(&disk, "log")[0]).expect("removed");
+        let mut segment = log.start_repair(0, NOW_MS).expect("started").expect("the log is damaged");
+        while let RewriteProgress::NeedsBatch(offset) = segment.run_step().expect("copied") {
+            let batches = source.reader().read_verified(offset, 700).expect("readable").bytes;
+            assert!(!segment.fill(&batches, 0).expect("no error"), "the source may have values that were removed here");
+            if !segment.fill(&batches, Offset::MAX).expect("no error") {
+                break;
+            }
+        }
+        assert_eq!(log.commit_repair(&mut segment).expect("no error"), is_source_compacted);
+        assert!(!is_source_compacted || content(&disk, &log) == before);
+    }
+}
+
+#[test]
+fn a_cut_file_supplies_its_intact_batches_and_never_a_wrong_one() {
+    let (disk, log) = idle_replica(1);
+    let (bytes, cut) = (content(&disk, &log).0, Path::new(DIR).join("00000000000000000000.log.cut"));
+    disk.rename(&files(&disk, "log")[0], &cut).expect("renamed");
+    let size = bytes.len() / 5;
+    // The callers check the leader epoch, in the bytes 12 to 15.
+    for (byte, bit) in (0..12).chain(16..70).flat_map(|byte| (0..8).map(move |bit| (byte, bit))) {
+        disk.corrupt(&cut, (size + byte) as u64, 1 << bit);
+        for (offset, batch) in (0..).zip(bytes.chunks(size)) {
+            let read = log.reader().read_cut_files(offset, 1).expect("readable");
+            assert!(
+                if offset == 1 { read.is_empty() } else { read == batch },
+                "offset {offset}, byte {byte}, bit {bit}"
+            );
+        }
+        disk.corrupt(&cut, (size + byte) as u64, 1 << bit);
+    }
+}
+
+#[test]
+fn compaction_goes_on_after_damage_was_given_up() {
+    let (disk, mut log) = new_replica(1, compacted());
+    disk.corrupt(&files(&disk, "log")[0], 100, 1);
+    scrub(&mut log);
+    let end = log.reader().damage()[0].offsets.end;
+    assert_eq!(log.advance_log_start(end).expect("deleted").count, 0, "the damaged bytes are still there");
+    clean(&mut log, NOW_MS).expect("there are dirty segments");
+    let mut log = restart(&disk, log, Outage::ProcessDeath);
+    scrub(&mut log);
+    assert!(!log.reader().is_damaged() && log.reader().read_verified(end, 700).is_ok());
 }

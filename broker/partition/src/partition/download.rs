@@ -172,7 +172,7 @@ impl Partition {
 
     /// Whether the partition waits for its replicas' downloads. The replica takes no role then, and only the download changes
     /// its log.
-    pub(super) fn is_restoring(&self) -> bool {
+    pub fn is_restoring(&self) -> bool {
         self.restoring_state().is_some()
     }
 

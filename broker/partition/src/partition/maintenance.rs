@@ -24,6 +24,9 @@ pub struct MaintenanceJob {
     tiered_log_start: Option<Offset>,
     /// See [`Partition::local_deletion_limit`].
     local_deletion_limit: Offset,
+    /// Whether the replica neither leads nor follows.
+    #[cfg(not(test))]
+    is_idle: bool,
     planted: Planted,
 }
 
@@ -147,6 +150,29 @@ impl MaintenanceJob {
         self.log.commit_cleaning(pass)
     }
 
+    /// See [`odradek_log::Log::replace_lost_files`]. Blocks.
+    ///
+    /// # Errors
+    /// Fails if the log is read-only, or on an I/O error.
+    #[cfg(not(test))]
+    pub fn replace_lost_files(&mut self) -> Result<(), LogError> {
+        self.log.replace_lost_files()
+    }
+
+    /// See [`odradek_log::Log::extend_cut_end`]. Does nothing once the partition has a leader. Blocks.
+    ///
+    /// # Errors
+    /// Fails if the log is read-only, or on an I/O error.
+    #[cfg(not(test))]
+    pub fn extend_cut_end(
+        &mut self,
+        records: &[u8],
+        max_epoch: LeaderEpoch,
+        now_ms: Timestamp,
+    ) -> Result<bool, LogError> {
+        if self.is_idle { self.log.extend_cut_end(records, max_epoch, now_ms) } else { Ok(false) }
+    }
+
     /// See [`odradek_log::Log::start_repair`]. Blocks.
     ///
     /// # Errors
@@ -219,6 +245,8 @@ impl Partition {
             high_watermark: self.high_watermark,
             tiered_log_start: self.tiered().map(|_| self.log_start_offset()),
             local_deletion_limit: self.local_deletion_limit(),
+            #[cfg(not(test))]
+            is_idle: matches!(self.role, Role::Idle),
             planted: self.planted,
         })
     }

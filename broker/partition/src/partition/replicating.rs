@@ -417,8 +417,10 @@ impl Partition {
             {
                 (effects, Err(error.into()))
             }
-            // A lack of space or of open files may end. After any other error the log is in doubt until a restart.
-            Err(FollowError::Storage(error)) if !error.is_retriable() || self.log.has_failed() => {
+            // A lack of space or of open files may end, and damage is repaired. After any other error the log is in doubt.
+            Err(FollowError::Storage(error))
+                if !(error.is_retriable() || error.is_damage()) || self.log.has_failed() =>
+            {
                 let TopicPartition { topic, partition } = &self.id.topic_partition;
                 tracing::error!(%topic, partition, %error, "follower's log failed; closing the replica");
                 effects.extend(self.close_with(ProduceOutcome::StorageFailed));

@@ -69,8 +69,9 @@ impl History<'_> {
         if segments.filter(|file| self.disk.fail_writeback_if_closed(&Path::new(DIR).join(&file.name))).count() == 0 {
             return Ok(());
         }
-        if self.log().flush().is_err() {
-            ensure!(self.log().has_failed(), "the log stays writable after a lost write");
+        if let Err(error) = self.log().flush() {
+            ensure!(self.log().has_failed() || error.is_damage(), "a lost write does not count as damage");
+            ensure!(self.log().flush().is_err(), "a retry reports the lost write as durable");
             self.count("lost write found");
         }
         self.model.durable_end = self.log().recovery_point().max(self.model.durable_end);
