@@ -180,6 +180,14 @@ spec:
       annotations:
         summary: "Broker {{ $labels.instance }} has damaged replicas that it cannot repair."
         runbook_url: docs/guides/alerts.md#odradekdamagenotrepaired
+    - alert: OdradekTaskStalled
+      expr: odradek_stalled_tasks > 0
+      for: 10m
+      labels:
+        severity: warning
+      annotations:
+        summary: "On broker {{ $labels.instance }}, the {{ $labels.task }} of {{ $value }} replicas makes no progress."
+        runbook_url: docs/guides/alerts.md#odradektaskstalled
     - alert: OdradekTruncationRefused
       expr: odradek_replicas_refusing_truncation > 0
       labels:

@@ -35,8 +35,8 @@ mod worklists;
 
 pub use deletion_gate::MetadataBarrier;
 pub use metadata_cache::{APPLY_TIMEOUT, MetadataCache};
-pub use odradek_replication::RepairState;
 pub use odradek_replication::jobs::{DamageReport, DamagedReplica};
+pub use odradek_replication::{RepairState, ReplicaTask, Stall};
 pub use repair::ReplaceLog;
 pub use repair_source::RepairSource;
 pub use replica::{

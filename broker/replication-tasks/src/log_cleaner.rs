@@ -8,6 +8,7 @@ use odradek_log::{CleanerOptions, CleaningStats};
 use odradek_metadata::BrokerSettings;
 use odradek_platform::simulation;
 use odradek_platform::threads::on_blocking_thread;
+use odradek_replication::ReplicaTask;
 use odradek_replication::jobs::{Compaction, CompactionProgress, LogCleaner};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
@@ -114,7 +115,10 @@ impl CleanerTask {
     }
 
     async fn start_pass(&mut self, permit: DeletionPermit) -> Option<Compaction<Replica>> {
-        let options = self.options();
+        let (options, repaired) = (self.options(), std::mem::take(&mut *self.replicas.repaired.lock()));
+        for key in repaired {
+            self.cleaner.retry(key);
+        }
         let (compaction, survey) = self
             .run_blocking(move |cleaner, mut replicas| {
                 if !permit.is_valid(&*replicas.clock) {
@@ -127,6 +131,7 @@ impl CleanerTask {
                 Some((compaction, survey))
             })
             .await?;
+        self.report_failures(compaction.is_none());
         let metrics = &self.metrics.log_cleaner;
         metrics.failures.inc_by(survey.failures as u64);
         metrics.max_dirty_percent.set((100.0 * survey.max_dirty_ratio) as i64);
@@ -134,6 +139,18 @@ impl CleanerTask {
         metrics.held_partitions.set(survey.held as i64);
         metrics.last_run.set(self.replicas.clock.now_ms() / 1000);
         compaction
+    }
+
+    /// A log whose compaction has failed counts as stalled until a pass completes, or until the cleaner has nothing to do for it.
+    fn report_failures(&self, is_idle: bool) {
+        let (failures, mut stalls) = (self.cleaner.failures(), self.replicas.stalls.lock());
+        if is_idle {
+            stalls.retain(|key, task| task != ReplicaTask::Compaction || failures.contains_key(&key));
+        }
+        for (key, (at, error)) in failures {
+            stalls.expect(*key, ReplicaTask::Compaction, 0, "the last pass has failed", *at);
+            stalls.explain(*key, ReplicaTask::Compaction, error, *at);
+        }
     }
 
     /// Runs a pass to its end, at the limited rate.
@@ -167,6 +184,7 @@ impl CleanerTask {
             let bytes = match progress {
                 CompactionProgress::Running(bytes) => bytes,
                 CompactionProgress::Complete => {
+                    self.replicas.stalls.lock().finish(replica.key(), ReplicaTask::Compaction);
                     metrics.passes.inc();
                     metrics.last_pass_seconds.set(started.elapsed().as_secs_f64());
                     if compaction.pass.has_kept_expired() {

@@ -9,8 +9,8 @@ use odradek_log::{LogError, SegmentRepair};
 use odradek_model::{BrokerId, Offset, PartitionEpoch, TopicIdPartition};
 use odradek_platform::health::{Health, Phase};
 use odradek_platform::threads::on_blocking_thread;
-use odradek_replication::RepairOutcome;
-use odradek_replication::jobs::{RepairAction, RepairReport, Repairs, rewrite_segment};
+use odradek_replication::jobs::{LocalReplicas as _, RepairAction, RepairReport, Repairs, rewrite_segment};
+use odradek_replication::{RepairOutcome, ReplicaTask, has_lost_all_ends};
 use odradek_wire::private::{ReadReplicaRequest, ReadReplicaResponse};
 use parking_lot::{Mutex, MutexGuard};
 use tokio::time::Instant;
@@ -20,7 +20,6 @@ use crate::events::{self, ReplicaEvent};
 use crate::metrics::ReplicaMetrics;
 use crate::repair_source::UploadedBatches;
 use crate::repair_steps;
-use crate::replica::Replica;
 use crate::replicas::Replicas;
 use crate::replication::Replication;
 
@@ -93,7 +92,14 @@ pub(crate) async fn run(parts: RepairParts, stopping: CancellationToken) {
 
 impl RepairTask {
     /// Finds the copies that a restart has interrupted, so that their old directories are deleted when they are complete.
+    /// Also finds the partitions whose replicas all wait with a lost end.
     async fn resume_copies(&mut self) {
+        let replicas = &*self.parts.replicas;
+        for (key, _, partition) in replicas.image().partitions_on(replicas.id) {
+            if has_lost_all_ends(partition) {
+                self.repairs.resume_copy(&replicas, key);
+            }
+        }
         let folder = Arc::clone(&self.parts.replicas.folder);
         match on_blocking_thread(move || folder.damaged_directories()).await {
             Ok(found) => {
@@ -124,7 +130,8 @@ impl RepairTask {
     /// Executes the actions of one repair until it has to wait.
     async fn advance(&mut self, key: TopicIdPartition, stopping: &CancellationToken) {
         let mut segment = None;
-        while !stopping.is_cancelled() {
+        for step in (0..i64::MAX).take_while(|_| !stopping.is_cancelled()) {
+            self.parts.replicas.expect_progress(key, ReplicaTask::Repair, step);
             if self.refreshed_at.elapsed() >= POLL_INTERVAL {
                 self.refresh();
             }
@@ -133,6 +140,7 @@ impl RepairTask {
                 RepairAction::End { is_repaired, has_old_directories } => {
                     self.parts.metrics.repair.repairs.inc_by(is_repaired.into());
                     events::report(|| is_repaired.then_some(ReplicaEvent::Repaired(key)));
+                    self.parts.replicas.repaired.lock().insert(key);
                     if has_old_directories {
                         self.remove_old_directories(key).await;
                     }
@@ -141,61 +149,106 @@ impl RepairTask {
                 RepairAction::Rewrite(from) => self.rewrite(key, from, &mut segment).await,
                 RepairAction::Read { source, offset, verify_only: false } => {
                     let response = self.read(key, source, offset, false, stopping).await;
-                    self.patch(key, response, &mut segment).await
+                    self.patch(response, &mut segment).await
                 }
                 RepairAction::ReadRemote(offset) => {
                     let response = self.read_remote(key, offset, stopping).await;
-                    self.patch(key, response, &mut segment).await
+                    self.patch(response, &mut segment).await
                 }
                 RepairAction::Read { source, offset, verify_only: true } => {
                     let response = self.read(key, source, offset, true, stopping).await;
-                    response.map_or_else(|outcome| outcome, |response| repair_steps::verified(&response))
+                    Ok(response.map_or_else(|outcome| outcome, |response| repair_steps::verified(&response)))
                 }
-                RepairAction::ReplaceLog(epoch) => {
-                    let replace_log = Arc::clone(&self.parts.replace_log);
-                    let is_replaced = on_blocking_thread(move || replace_log(key, epoch)).await;
-                    if is_replaced { RepairOutcome::Progress } else { RepairOutcome::Failed }
-                }
+                RepairAction::Extend => self.extend(key, stopping).await,
+                RepairAction::ReplaceLog(epoch) => self.replace_log(key, epoch).await,
             };
-            self.repairs.complete(&&*self.parts.replicas, key, outcome);
+            match outcome {
+                Ok(outcome) => self.repairs.complete(&&*self.parts.replicas, key, outcome),
+                Err(error) => self.repairs.fail(&&*self.parts.replicas, key, &error),
+            }
         }
+        self.parts.replicas.stalls.lock().finish(key, ReplicaTask::Repair);
         if segment.is_some() {
             // Deletes its temporary files.
             on_blocking_thread(move || drop(segment)).await;
         }
     }
 
-    async fn rewrite(&self, key: TopicIdPartition, from: Offset, segment: &mut Option<SegmentRepair>) -> RepairOutcome {
-        let Some(replica) = self.parts.replicas.replica(key) else { return RepairOutcome::Failed };
-        let (replicas, mut running) = (Arc::clone(&self.parts.replicas), segment.take());
-        let (outcome, running) = on_blocking_thread(move || {
-            let outcome = rewrite_segment(&mut &*replicas, key, from, &mut running);
-            (outcome.unwrap_or_else(|error| log_failure(&replica, &error)), running)
+    async fn replace_log(&self, key: TopicIdPartition, epoch: PartitionEpoch) -> Result<RepairOutcome, LogError> {
+        let (folder, replace_log) = (Arc::clone(&self.parts.replicas.folder), Arc::clone(&self.parts.replace_log));
+        on_blocking_thread(move || {
+            // This fails if the data directory is gone. A new log would create it again, perhaps outside the volume.
+            folder.damaged_directories()?;
+            Ok(if replace_log(key, epoch) { RepairOutcome::Progress } else { RepairOutcome::Failed })
         })
-        .await;
+        .await
+    }
+
+    /// Asks each replica, this one included, for the batches after the log end, until one of them continues the log.
+    async fn extend(&self, key: TopicIdPartition, stopping: &CancellationToken) -> Result<RepairOutcome, LogError> {
+        let (replicas, image) = (&self.parts.replicas, self.parts.replicas.image());
+        let Some((replica, partition)) = replicas.replica(key).zip(image.partition(key)) else {
+            return Ok(RepairOutcome::Failed);
+        };
+        let (end, max_epoch, mut outcome) = (replica.log_end(), partition.leader_epoch, RepairOutcome::SourceLacks);
+        for &source in &partition.replicas {
+            if image.broker(source).is_none_or(|broker| broker.fenced) {
+                continue;
+            }
+            // A batch of a later leader epoch is accepted only together with its predecessor.
+            for offset in [end, end - 1] {
+                let (replicas, replica) = (Arc::clone(replicas), Arc::clone(&replica));
+                let response = if source == replicas.id {
+                    let own = Arc::clone(&replica);
+                    Ok(on_blocking_thread(move || own.answer_read(offset, false)).await)
+                } else {
+                    self.read(key, source, offset, false, stopping).await
+                };
+                let response = response.ok().filter(|read| repair_steps::refusal(read) != Some(RepairOutcome::Failed));
+                let Some(ReadReplicaResponse { records, .. }) = response else {
+                    outcome = RepairOutcome::Failed;
+                    break;
+                };
+                let now_ms = replicas.clock.now_ms();
+                let append =
+                    move || (&*replicas).change_log(&replica, |job| job.extend_cut_end(&records, max_epoch, now_ms));
+                if on_blocking_thread(append).await.transpose()? == Some(true) {
+                    return Ok(RepairOutcome::Progress);
+                }
+            }
+        }
+        Ok(outcome)
+    }
+
+    async fn rewrite(
+        &self,
+        key: TopicIdPartition,
+        from: Offset,
+        segment: &mut Option<SegmentRepair>,
+    ) -> Result<RepairOutcome, LogError> {
+        let (replicas, mut running) = (Arc::clone(&self.parts.replicas), segment.take());
+        let (outcome, running) =
+            on_blocking_thread(move || (rewrite_segment(&mut &*replicas, key, from, &mut running), running)).await;
         *segment = running;
         outcome
     }
 
     async fn patch(
         &self,
-        key: TopicIdPartition,
         response: Result<ReadReplicaResponse, RepairOutcome>,
         segment: &mut Option<SegmentRepair>,
-    ) -> RepairOutcome {
+    ) -> Result<RepairOutcome, LogError> {
         let response = match response {
             Ok(response) => response,
-            Err(outcome) => return outcome,
+            Err(outcome) => return Ok(outcome),
         };
-        let Some((replica, mut running)) = self.parts.replicas.replica(key).zip(segment.take()) else {
-            return RepairOutcome::Failed;
-        };
+        let Some(mut running) = segment.take() else { return Ok(RepairOutcome::Failed) };
         let before = running.patched_bytes();
         let (outcome, running) =
             on_blocking_thread(move || (repair_steps::patch(&mut running, &response), running)).await;
         self.parts.metrics.repair.repaired_bytes.inc_by(running.patched_bytes() - before);
         *segment = Some(running);
-        outcome.unwrap_or_else(|error| log_failure(&replica, &error))
+        outcome
     }
 
     /// Reads from the bucket, which answers like an intact replica. The error is the outcome of the step.
@@ -238,9 +291,4 @@ impl RepairTask {
             None => Err(RepairOutcome::Failed),
         }
     }
-}
-
-fn log_failure(replica: &Replica, error: &LogError) -> RepairOutcome {
-    tracing::warn!(topic = %replica.topic, partition = replica.index, %error, "cannot repair the log; retrying later");
-    RepairOutcome::Failed
 }

@@ -20,8 +20,10 @@ pub fn patch(segment: &mut SegmentRepair, response: &ReadReplicaResponse) -> Res
     Ok(match refusal(response) {
         Some(refusal) => refusal,
         None if segment.patch(&response.records)? => RepairOutcome::Progress,
-        None if response.is_damaged => RepairOutcome::SourceLacks,
-        None => RepairOutcome::SourceDiffers,
+        None if !response.is_damaged => RepairOutcome::SourceDiffers,
+        None if response.records.is_empty() => RepairOutcome::SourceDamaged { until: response.next_offset },
+        None if segment.fill(&response.records, response.compacted_end)? => RepairOutcome::Progress,
+        None => RepairOutcome::SourceUnusable,
     })
 }
 
@@ -31,10 +33,12 @@ pub fn verified(response: &ReadReplicaResponse) -> RepairOutcome {
     refusal(response).unwrap_or(RepairOutcome::Verified { next_offset, log_start, log_end, leader_epoch })
 }
 
-fn refusal(response: &ReadReplicaResponse) -> Option<RepairOutcome> {
+/// The outcome of a read that the other broker has answered with an error.
+pub(crate) fn refusal(response: &ReadReplicaResponse) -> Option<RepairOutcome> {
     match ErrorCode::from_code(response.error_code) {
         Some(ErrorCode::None) => None,
-        Some(ErrorCode::OffsetOutOfRange | ErrorCode::CorruptMessage) => Some(RepairOutcome::SourceLacks),
+        Some(ErrorCode::OffsetOutOfRange) => Some(RepairOutcome::SourceLacks),
+        Some(ErrorCode::CorruptMessage) => Some(RepairOutcome::SourceDamaged { until: response.next_offset }),
         _ => Some(RepairOutcome::Failed),
     }
 }
@@ -54,6 +58,7 @@ pub fn answer_read(log: Option<(LogReader, LeaderEpochs)>, offset: Offset, verif
         log_end,
         leader_epoch,
         next_offset: log_start,
+        compacted_end: log.compacted_end(),
         ..refused(ErrorCode::None)
     };
     if verify_only && is_damaged {
@@ -64,13 +69,19 @@ pub fn answer_read(log: Option<(LogReader, LeaderEpochs)>, offset: Offset, verif
         return empty;
     }
     if !verify_only && offset >= log_end {
-        return refused(ErrorCode::OffsetOutOfRange);
+        return match log.read_cut_files(offset, RESPONSE_BYTES) {
+            Ok(batches) if batches.is_empty() => refused(ErrorCode::OffsetOutOfRange),
+            Ok(batches) => ReadReplicaResponse { is_damaged: true, records: batches.into(), ..empty },
+            Err(_) => refused(ErrorCode::ReplicaNotAvailable),
+        };
     }
+    let damaged = |next_offset| ReadReplicaResponse { next_offset, ..refused(ErrorCode::CorruptMessage) };
     match log.read_verified(offset.max(log_start), RESPONSE_BYTES) {
         Ok(slice) if verify_only => ReadReplicaResponse { next_offset: slice.next_offset, ..empty },
         Ok(slice) => ReadReplicaResponse { next_offset: slice.next_offset, records: slice.bytes, ..empty },
         Err(ReadError::OffsetOutOfRange { .. } | ReadError::Outdated) => refused(ErrorCode::ReplicaNotAvailable),
         Err(ReadError::Disk(error)) if error.is_lack_of_resources() => refused(ErrorCode::ReplicaNotAvailable),
-        Err(_) => refused(ErrorCode::CorruptMessage),
+        Err(ReadError::Damaged(damage)) => damaged(damage.end_with(&log.damage())),
+        Err(_) => damaged(offset.saturating_add(1)),
     }
 }

@@ -180,7 +180,7 @@ pub struct Replica {
     fetch_epochs: FetchEpochs,
     /// Whether an fsync is scheduled but has not started.
     is_flush_scheduled: AtomicBool,
-    /// Whether the last flush could not open a file. [`Self::flush_if_due`] retries it.
+    /// Whether the last flush could not open a file, or has found damage. [`Self::flush_if_due`] retries it.
     is_flush_postponed: AtomicBool,
     /// Since when records have not been fsynced, as [`Self::flush_if_due`] has found.
     unflushed_since: Mutex<Option<MonotonicTime>>,

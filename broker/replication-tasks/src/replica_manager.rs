@@ -6,6 +6,7 @@ mod metadata_applier;
 mod repairs;
 mod restores;
 mod shortages;
+mod stalls;
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
@@ -297,6 +298,7 @@ impl ReplicaManager {
             }
         });
         self.schedule(tasks, stopping, SET_ASIDE_CHECK_INTERVAL, |replicas| replicas.folder.refresh_set_aside());
+        self.schedule(tasks, stopping, self.stall_timeout() / 4, stalls::watch_followers);
         self.schedule(tasks, stopping, FLUSH_CHECK_INTERVAL, Replicas::flush_due_logs);
         // Retention also removes the expired producers.
         let mut retention_interval = every("log.retention.check.interval.ms");

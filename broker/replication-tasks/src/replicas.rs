@@ -3,7 +3,8 @@
 mod job_port;
 mod load_task;
 
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
+use std::fmt::Display;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU16, AtomicU64, Ordering};
 
@@ -14,6 +15,7 @@ use odradek_platform::clock::Clock;
 use odradek_platform::disk_threads::DiskThreads;
 use odradek_platform::simulation;
 use odradek_replication::jobs::{self, Deletion, DeletionError};
+use odradek_replication::{ReplicaTask, Stalls};
 use odradek_wire::ErrorCode;
 use odradek_wire::private::{ReadTieredStateRequest, ReadTieredStateResponse};
 use parking_lot::{Mutex, RwLock};
@@ -83,6 +85,10 @@ pub struct Replicas {
     pub disk_threads: Arc<DiskThreads>,
     /// The measured load of the partitions.
     pub load: LoadMeter,
+    /// The background tasks that are expected to make progress. No other lock is taken while this one is held.
+    pub stalls: Mutex<Stalls>,
+    /// The replicas that were repaired since the log cleaner last looked for work.
+    pub(crate) repaired: Mutex<BTreeSet<TopicIdPartition>>,
     maps: RwLock<Maps>,
     worklists: Arc<Worklists>,
     /// A bit for each task whose next checkpoint has to read all replicas: they have come or gone, or a write has failed.
@@ -119,6 +125,8 @@ impl Replicas {
             folder,
             disk_threads,
             load,
+            stalls: Mutex::default(),
+            repaired: Mutex::default(),
             maps: RwLock::default(),
             worklists: Arc::default(),
             full_checkpoints: AtomicU16::new(u16::MAX),
@@ -325,6 +333,18 @@ impl Replicas {
         written.inspect_err(|_| _ = self.full_checkpoints.fetch_or(task.bit(), Ordering::AcqRel))
     }
 
+    /// Notes why a task has just failed; see [`Stalls::explain`].
+    pub fn explain_stall(&self, key: TopicIdPartition, task: ReplicaTask, error: &dyn Display) {
+        let now = self.clock.monotonic();
+        self.stalls.lock().explain(key, task, error, now);
+    }
+
+    /// Notes that a task begins a step on the volume; see [`Stalls::expect`].
+    pub(crate) fn expect_progress(&self, key: TopicIdPartition, task: ReplicaTask, position: i64) {
+        let now = self.clock.monotonic();
+        self.stalls.lock().expect(key, task, position, "an operation on the volume has not returned", now);
+    }
+
     /// Applies `flush.ms`, and retries postponed flushes. Blocks.
     pub fn flush_due_logs(&self) {
         for replica in self.take_worklist(PeriodicTask::Flush) {
@@ -343,7 +363,12 @@ impl Replicas {
                     replica.status().log_start_offset
                 })
             });
+            self.expect_progress(replica.key(), ReplicaTask::Retention, 0);
             let applied = jobs::apply_retention(&mut &*self, &replica, now_ms);
+            match &applied {
+                Ok(_) => self.stalls.lock().finish(replica.key(), ReplicaTask::Retention),
+                Err(error) => self.explain_stall(replica.key(), ReplicaTask::Retention, error),
+            }
             events::report(|| {
                 let (after, size_bytes) = replica.inspect(|partition| match applied {
                     _ if partition.tiered().is_some() => (0, None),

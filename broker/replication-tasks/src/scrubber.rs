@@ -8,7 +8,7 @@ use odradek_metadata::BrokerSettings;
 use odradek_platform::health::{Health, Phase};
 use odradek_platform::threads::on_blocking_thread;
 use odradek_replication::jobs::LogScrubber;
-use odradek_replication::{ScrubPosition, ScrubStep, ScrubberSettings};
+use odradek_replication::{ReplicaTask, ScrubPosition, ScrubStep, ScrubberSettings};
 use tokio_util::sync::CancellationToken;
 
 use crate::events::{self, ReplicaEvent};
@@ -55,7 +55,11 @@ pub(crate) async fn run(parts: ScrubberParts, stopping: CancellationToken) {
             let damaged = on_blocking_thread(verify).await;
             events::report(|| damaged.into_iter().map(ReplicaEvent::DamageVerified));
         }
-        match scrubber.next_step(&&*parts.replicas, parts.current_settings()) {
+        let settings = parts.current_settings();
+        if settings.bytes_per_second == 0 {
+            parts.replicas.stalls.lock().retain(|_, task| task != ReplicaTask::Verification);
+        }
+        match scrubber.next_step(&&*parts.replicas, settings) {
             ScrubStep::Wait(until) => {
                 let left_ms = until.map(|until| until.millis_since(parts.replicas.clock.monotonic()) + 1);
                 pause(left_ms.unwrap_or(POLL_INTERVAL_MS).clamp(1, POLL_INTERVAL_MS)).await;
@@ -67,6 +71,12 @@ pub(crate) async fn run(parts: ScrubberParts, stopping: CancellationToken) {
                 let result;
                 (result, scrubber) =
                     on_blocking_thread(move || (scrubber.verify(&mut &*replicas, position, max_bytes), scrubber)).await;
+                if let Some(error) = &result.error {
+                    parts.replicas.expect_progress(position.key, ReplicaTask::Verification, 0);
+                    parts.replicas.explain_stall(position.key, ReplicaTask::Verification, error);
+                } else if result.is_log_end() {
+                    parts.replicas.stalls.lock().finish(position.key, ReplicaTask::Verification);
+                }
                 parts.metrics.repair.scrubber_bytes.inc_by(result.bytes);
                 events::report(|| result.has_damage.then_some(ReplicaEvent::DamageVerified(position.key)));
             }

@@ -54,6 +54,7 @@ mod repair;
 mod replica_log;
 mod scrubber;
 mod session;
+mod stalls;
 mod throttle;
 
 pub use alter_partition_manager::{
@@ -75,8 +76,11 @@ pub use metadata_delta::{
     role_change,
 };
 pub use planted::{Planted, PlantedBug};
-pub use repair::{LogCondition, RepairFacts, RepairOutcome, RepairState, RepairStep, ReplicaRepair};
+pub use repair::{
+    LogCondition, RepairFacts, RepairObstacle, RepairOutcome, RepairState, RepairStep, ReplicaRepair, has_lost_all_ends,
+};
 pub use replica_log::replica_log;
 pub use scrubber::{ScrubPosition, ScrubProgress, ScrubStep, Scrubber, ScrubberSettings};
 pub use session::{FetchMetadata, SessionError};
+pub use stalls::{ReplicaTask, Stall, Stalls};
 pub use throttle::Throttle;

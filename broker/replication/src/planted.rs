@@ -10,6 +10,8 @@ pub enum PlantedBug {
     RecoveryPointNotStored,
     /// A broker finds damage, but never repairs it.
     DamageNotRepaired,
+    /// Each retry of a task counts as progress, so no stall is ever reported.
+    RetryCountsAsProgress,
     /// A starting broker does not report damaged logs to the controller.
     DamageNotReported,
     /// The next start takes a damaged log for intact, though the damage was not reported to the controller.

@@ -8,11 +8,16 @@
 //! In a loop, the caller calls [`ReplicaRepair::next_step`], executes the step, and passes the result to
 //! [`ReplicaRepair::complete`].
 
+mod state;
 #[cfg(test)]
 mod tests;
 
+use std::ops::Range;
+
 use odradek_metadata::{Image, PartitionImage};
 use odradek_model::{BrokerId, LeaderEpoch, MonotonicTime, Offset, PartitionEpoch};
+
+pub use self::state::{RepairObstacle, RepairState};
 
 /// How long a repair waits for the controller to remove the replica from the ISR. That takes one or two heartbeats, or a
 /// failover of the controller.
@@ -23,34 +28,9 @@ const MIN_BACKOFF_MS: i64 = 1_000;
 const MAX_BACKOFF_MS: i64 = 60_000;
 /// The longest pause while no replica has the records. A restored broker ends the pause earlier, since it is unfenced.
 const MAX_HOPELESS_BACKOFF_MS: i64 = 3_600_000;
-
-/// The state of a repair, for metrics and administrators.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum RepairState {
-    /// The damaged batches are being copied from other replicas.
-    Repairing,
-    /// The log, or its lost end, is being copied from the leader.
-    Copying,
-    /// The last attempt failed, because no intact replica was reachable or the volume lacked space. It is repeated.
-    Waiting,
-    /// No other replica has the damaged records. Only a backup can bring them back.
-    NoIntactCopy,
-}
-
-impl RepairState {
-    /// All states.
-    pub const ALL: [Self; 4] = [Self::Repairing, Self::Copying, Self::Waiting, Self::NoIntactCopy];
-
-    /// The name in metrics and statuses.
-    pub fn name(self) -> &'static str {
-        match self {
-            Self::Repairing => "repairing",
-            Self::Copying => "copying",
-            Self::Waiting => "waiting",
-            Self::NoIntactCopy => "no-intact-copy",
-        }
-    }
-}
+/// How long the records must be unreadable on other replicas before they count as lost. A damaged range can include intact
+/// batches, which its replica serves again after its own repair. That repair starts within two heartbeats.
+const LOSS_CONFIRMATION_MS: i64 = 5_000;
 
 /// The condition of a replica's log.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -76,6 +56,10 @@ pub struct RepairFacts<'a> {
     pub condition: LogCondition,
     /// The number of damaged ranges in the log.
     pub damaged_ranges: usize,
+    /// The first offset on this volume.
+    pub log_start: Offset,
+    /// The first damaged offset from the log start on.
+    pub first_damaged: Offset,
     /// The last known high watermark of the replica.
     pub high_watermark: Offset,
     /// The leader epoch of the record below the high watermark. `None` if it is unknown, or if the topic allows the loss
@@ -104,6 +88,17 @@ impl RepairFacts<'_> {
 
     fn other_leader(&self) -> Option<BrokerId> {
         self.partition.leader.filter(|leader| *leader != self.local)
+    }
+
+    /// Another replica whose broker is fenced.
+    fn absent_replica(&self) -> Option<BrokerId> {
+        let live = self.live_replicas();
+        self.partition.replicas.iter().copied().find(|id| *id != self.local && !live.contains(id))
+    }
+
+    /// The offset to request if a segment lacks `offset`. Other replicas do not serve deleted records, and their loss is no harm.
+    fn wanted(&self, offset: Offset) -> Offset {
+        if offset < self.log_start { self.first_damaged } else { offset }
     }
 
     /// The other replicas whose brokers are unfenced, the leader last.
@@ -144,6 +139,8 @@ pub enum RepairStep {
         /// Where the part starts.
         offset: Offset,
     },
+    /// Append the batches that continue the log, from the cut files of this replica or from another replica.
+    Extend,
     /// Keep the log's directory under another name, and follow the leader with an empty log.
     ReplaceLog,
     /// The replica is repaired. Delete the directories that [`Self::ReplaceLog`] has kept.
@@ -153,7 +150,7 @@ pub enum RepairStep {
 /// The result of a step.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum RepairOutcome {
-    /// The step has added batches to the segment, or has replaced the log.
+    /// The step has added batches to the segment or to the log, or has replaced the log.
     Progress,
     /// A segment was replaced by its repaired copy.
     SegmentRepaired,
@@ -166,8 +163,15 @@ pub enum RepairOutcome {
     },
     /// The log has no damage above the offset of [`RepairStep::Rewrite`].
     NoMoreDamage,
-    /// The other replica cannot read these offsets either, or has other batches and is damaged itself.
+    /// The other replica's log does not contain these offsets.
     SourceLacks,
+    /// The other replica is damaged there too, or is damaged and has deleted these offsets.
+    SourceDamaged {
+        /// The first offset that it may be able to supply.
+        until: Offset,
+    },
+    /// The other replica is damaged elsewhere, and its batches cannot be proved to equal the lost ones.
+    SourceUnusable,
     /// The other replica is intact, but has deleted these offsets, or its batches cannot be proved to equal the lost ones.
     SourceDiffers,
     /// The leader's log is intact below `next_offset`.
@@ -181,8 +185,13 @@ pub enum RepairOutcome {
         /// The leader epoch of the leader's record at the requested offset; -1 if it has none.
         leader_epoch: LeaderEpoch,
     },
-    /// The other broker did not respond, or a local operation failed.
+    /// The other broker did not respond, or the log has changed during the step.
     Failed,
+    /// An operation on this broker's volume has failed.
+    VolumeFailed {
+        /// Whether only space or open files were lacking.
+        is_shortage: bool,
+    },
 }
 
 #[derive(Clone, Debug)]
@@ -221,10 +230,12 @@ enum Phase {
     /// A change of the partition or of its live replicas ends the pause early.
     BackingOff {
         until: MonotonicTime,
-        seen: (PartitionEpoch, usize, usize),
+        seen: Circumstances,
     },
     /// The log is intact, and the replica has not joined the ISR yet.
     CatchingUp,
+    /// All replicas have lost the end of their logs.
+    Extending,
 }
 
 /// One pass over all damage of the log.
@@ -234,12 +245,42 @@ struct Attempt {
     from: Offset,
     /// The last offset that no other replica could supply.
     last_missing: Option<Offset>,
-    /// Whether a replica that was not asked, or did not respond, may have the records.
-    may_have_copy: bool,
-    /// Whether an intact replica has the records in another form.
-    has_other_copy: bool,
+    /// The part of the current gap that each source so far has lacked. `None` if one of them has the records.
+    gap: Option<Range<Offset>>,
+    /// The first gap that remained after all sources were asked.
+    lost: Option<Range<Offset>>,
+    /// A replica that did not respond, preferably a member of the ISR.
+    silent: Option<BrokerId>,
+    /// An intact replica that has the records in another form, preferably a member of the ISR.
+    intact: Option<BrokerId>,
+    /// A damaged replica that has the records in another form.
+    unusable: Option<BrokerId>,
+    /// Whether the damaged directory cannot be written.
+    has_volume_failed: bool,
     /// Whether a read from the bucket has failed. An attempt waits for at most one such timeout.
     has_remote_failed: bool,
+}
+
+impl Attempt {
+    /// Notes why a replica has not supplied the batches of the current gap.
+    fn note_refusal(&mut self, source: BrokerId, refusal: RepairOutcome, facts: &RepairFacts<'_>) {
+        let preferred = |known: Option<BrokerId>| known.filter(|id| facts.partition.isr.contains(id)).or(Some(source));
+        match refusal {
+            RepairOutcome::SourceLacks => {}
+            RepairOutcome::SourceDamaged { until } => {
+                self.gap = self.gap.take().map(|gap| gap.start..gap.end.min(until))
+            }
+            RepairOutcome::SourceUnusable => (self.gap, self.unusable) = (None, Some(source)),
+            RepairOutcome::SourceDiffers => (self.gap, self.intact) = (None, preferred(self.intact)),
+            _ => self.silent = preferred(self.silent),
+        }
+    }
+
+    /// Goes on with the next segment, since no source has supplied the batch at `offset`.
+    fn skip_segment(&mut self, offset: Offset, segment_end: Offset) {
+        (self.from, self.last_missing) = (segment_end, Some(offset));
+        self.lost = self.lost.take().or(self.gap.take());
+    }
 }
 
 /// The repair of one replica, from the discovery of its damage until it is complete.
@@ -247,6 +288,11 @@ struct Attempt {
 pub struct ReplicaRepair {
     phase: Phase,
     state: RepairState,
+    obstacle: Option<RepairObstacle>,
+    /// The first offsets that all other replicas have lacked, and since when.
+    loss: Option<(Range<Offset>, MonotonicTime)>,
+    /// Whether the last attempt found no member of the ISR that is better than this replica.
+    may_rejoin: bool,
     attempt: Attempt,
     backoff_ms: i64,
     is_copying: bool,
@@ -258,6 +304,9 @@ impl ReplicaRepair {
         Self {
             phase: Phase::Leaving(MonotonicTime(now.0 + REPORT_TIMEOUT_MS)),
             state: RepairState::Repairing,
+            obstacle: None,
+            loss: None,
+            may_rejoin: false,
             attempt: Attempt::default(),
             backoff_ms: MIN_BACKOFF_MS,
             is_copying: false,
@@ -274,17 +323,27 @@ impl ReplicaRepair {
         self.state
     }
 
+    /// Why the repair waits, if it does.
+    pub fn obstacle(&self) -> Option<RepairObstacle> {
+        self.obstacle.filter(|_| self.state == RepairState::Waiting)
+    }
+
+    /// The first offsets that no other replica can supply, once that is certain. They may end after this replica's damage.
+    pub fn lost_offsets(&self) -> Option<Range<Offset>> {
+        self.loss.as_ref().filter(|_| self.state == RepairState::NoIntactCopy).map(|(offsets, _)| offsets.clone())
+    }
+
     /// Whether the log was replaced, or has lost its end. Only the return to the ISR completes such a repair.
     pub fn is_copying(&self) -> bool {
         self.is_copying
     }
 
-    /// Whether the replica has to stay out of the ISR. If no replica has the damaged records, all are equally good, and
-    /// keeping them out would only stop the producers.
+    /// Whether the replica has to stay out of the ISR. If all members are damaged, this one is as good as they are, and
+    /// keeping it out would only stop the producers.
     fn is_excluded(&self, facts: &RepairFacts<'_>) -> bool {
         match facts.condition {
             LogCondition::Intact => false,
-            LogCondition::Damaged => self.state != RepairState::NoIntactCopy,
+            LogCondition::Damaged => !self.may_rejoin,
             LogCondition::Offline => true,
         }
     }
@@ -309,7 +368,11 @@ impl ReplicaRepair {
     /// The highest leader epoch in which the replica may fetch. A follower that does not fetch cannot rejoin the ISR. It
     /// goes on fetching while it is still a member, so that producers do not wait for it.
     pub fn max_fetch_epoch(&self, facts: &RepairFacts<'_>) -> LeaderEpoch {
-        match (self.is_excluded(facts), facts.is_in_sync()) {
+        // The replacement needs a new leader epoch. A replica that is listed as lost gets one only by rejoining and leaving again.
+        let needs_epoch = matches!(self.phase, Phase::Replacing { .. })
+            && facts.is_lost()
+            && facts.last_fetch_epoch >= facts.partition.leader_epoch;
+        match (self.is_excluded(facts), facts.is_in_sync() || needs_epoch) {
             (false, _) => LeaderEpoch::MAX,
             (true, true) => facts.partition.leader_epoch,
             (true, false) => -1,
@@ -319,20 +382,18 @@ impl ReplicaRepair {
     /// The next step.
     pub fn next_step(&mut self, facts: &RepairFacts<'_>, now: MonotonicTime) -> RepairStep {
         if facts.condition == LogCondition::Intact {
-            return self.catch_up(facts);
+            return self.catch_up(facts, now);
         }
         match &self.phase {
-            Phase::CatchingUp => {
+            Phase::CatchingUp | Phase::Extending => {
                 *self = Self { is_copying: self.is_copying, backoff_ms: self.backoff_ms, ..Self::new(now) };
                 return RepairStep::Wait;
             }
             Phase::Leaving(until) if now < *until && self.needs_report(facts) => return RepairStep::Wait,
-            Phase::BackingOff { until, seen } if now < *until && *seen == circumstances(facts) => {
-                return RepairStep::Wait;
-            }
+            Phase::BackingOff { .. } if self.is_backing_off(facts, now) => return RepairStep::Wait,
             Phase::Leaving(_) | Phase::BackingOff { .. } => self.start_attempt(facts, now),
             Phase::Replacing { leader, until } if now >= *until || facts.other_leader() != Some(*leader) => {
-                self.back_off(RepairState::Waiting, facts, now);
+                self.wait_for(RepairObstacle::Controller, facts, now);
             }
             Phase::Rewriting
             | Phase::Fetching { .. }
@@ -343,9 +404,9 @@ impl ReplicaRepair {
         }
         match &self.phase {
             Phase::Rewriting => RepairStep::Rewrite { from: self.attempt.from },
-            Phase::Fetching { offset, sources, .. } => {
-                sources.last().map_or(RepairStep::Wait, |source| RepairStep::Fetch { source: *source, offset: *offset })
-            }
+            Phase::Fetching { offset, sources, .. } => sources.last().map_or(RepairStep::Wait, |source| {
+                RepairStep::Fetch { source: *source, offset: facts.wanted(*offset) }
+            }),
             Phase::FetchingRemote { offset, .. } => RepairStep::FetchRemote { offset: *offset },
             Phase::Comparing { leader, offset, .. } | Phase::Verifying { leader, offset, .. } => {
                 RepairStep::VerifyLeader { leader: *leader, offset: *offset }
@@ -354,20 +415,30 @@ impl ReplicaRepair {
             Phase::Replacing { .. } if facts.is_lost() && facts.partition.leader_epoch > facts.last_fetch_epoch => {
                 RepairStep::ReplaceLog
             }
-            Phase::Replacing { .. } | Phase::Leaving(_) | Phase::BackingOff { .. } | Phase::CatchingUp => {
-                RepairStep::Wait
-            }
+            Phase::Replacing { .. }
+            | Phase::Leaving(_)
+            | Phase::BackingOff { .. }
+            | Phase::CatchingUp
+            | Phase::Extending => RepairStep::Wait,
         }
     }
 
-    fn catch_up(&mut self, facts: &RepairFacts<'_>) -> RepairStep {
+    fn catch_up(&mut self, facts: &RepairFacts<'_>, now: MonotonicTime) -> RepairStep {
         let is_sole = facts.partition.replicas.len() == 1;
         // Alone in the ISR, the replica may have won an unclean election with a part of the log.
         let has_rejoined = facts.is_in_sync() && (facts.partition.isr.len() > 1 || is_sole);
         if has_rejoined || !self.is_copying {
             return RepairStep::Done;
         }
-        self.phase = Phase::CatchingUp;
+        // The controller compares the logs of lost replicas with the others, so they must not change while it can elect one.
+        if has_lost_all_ends(facts.partition) {
+            if self.is_backing_off(facts, now) {
+                return RepairStep::Wait;
+            }
+            self.phase = Phase::Extending;
+            return RepairStep::Extend;
+        }
+        (self.phase, self.obstacle) = (Phase::CatchingUp, Some(RepairObstacle::NoLeader));
         self.state = match facts.partition.leader {
             Some(_) => RepairState::Copying,
             None if is_sole => RepairState::NoIntactCopy,
@@ -376,14 +447,16 @@ impl ReplicaRepair {
         RepairStep::Wait
     }
 
+    fn is_backing_off(&self, facts: &RepairFacts<'_>, now: MonotonicTime) -> bool {
+        matches!(&self.phase, Phase::BackingOff { until, seen } if now < *until && *seen == circumstances(facts))
+    }
+
     fn start_attempt(&mut self, facts: &RepairFacts<'_>, now: MonotonicTime) {
-        let others = facts.partition.replicas.len() - 1;
-        self.attempt = Attempt { may_have_copy: facts.live_replicas().len() < others, ..Attempt::default() };
+        self.attempt = Attempt::default();
         if facts.condition == LogCondition::Damaged {
             self.phase = Phase::Rewriting;
         } else {
-            self.attempt.has_other_copy = others > 0;
-            self.end_patching(facts, now);
+            self.try_copy(facts, now);
         }
     }
 
@@ -397,26 +470,43 @@ impl ReplicaRepair {
                     self.state = RepairState::Repairing;
                 }
             }
+            (Phase::Extending, RepairOutcome::Progress) => {
+                (self.phase, self.state, self.backoff_ms) = (Phase::Extending, RepairState::Repairing, MIN_BACKOFF_MS);
+            }
+            (Phase::Extending, RepairOutcome::SourceLacks) => {
+                let obstacle = facts.absent_replica().map_or(RepairObstacle::AllEndsLost, RepairObstacle::Unreachable);
+                self.wait_for(obstacle, facts, now);
+            }
+            (Phase::Extending, RepairOutcome::Failed) => self.wait_for(RepairObstacle::NoLeader, facts, now),
+            (Phase::Extending, _)
+            | (Phase::Replacing { .. }, RepairOutcome::VolumeFailed { .. })
+            | (_, RepairOutcome::VolumeFailed { is_shortage: true }) => {
+                self.wait_for(RepairObstacle::Volume, facts, now);
+            }
+            // A copy of the whole log gets a new directory.
+            (_, RepairOutcome::VolumeFailed { .. }) => {
+                self.attempt.has_volume_failed = true;
+                self.try_copy(facts, now);
+            }
             (Phase::Rewriting, RepairOutcome::NeedsBatch { offset, segment_end }) => {
+                self.attempt.gap = Some(facts.wanted(offset)..Offset::MAX);
+                self.attempt.silent = self.attempt.silent.or(facts.absent_replica());
                 self.ask(offset, segment_end, facts.live_replicas(), facts);
             }
-            (Phase::Rewriting, RepairOutcome::NoMoreDamage) => self.end_patching(facts, now),
+            (Phase::Rewriting, RepairOutcome::NoMoreDamage) if self.attempt.last_missing.is_some() => {
+                // An intact leader may lack the offsets because this log diverges.
+                let is_leader_silent = self.attempt.silent.is_some() && self.attempt.silent == facts.partition.leader;
+                if is_leader_silent { self.give_up(facts, now) } else { self.try_copy(facts, now) }
+            }
             (Phase::Fetching { offset, segment_end, mut sources }, refusal) => {
-                let is_leader = sources.pop() == facts.partition.leader;
-                match refusal {
-                    RepairOutcome::SourceLacks if !is_leader => {}
-                    // An intact leader may lack the offsets because this log diverges.
-                    RepairOutcome::SourceLacks | RepairOutcome::SourceDiffers => {
-                        self.attempt.has_other_copy = true;
-                    }
-                    _ => self.attempt.may_have_copy = true,
+                if let Some(source) = sources.pop() {
+                    self.attempt.note_refusal(source, refusal, facts);
                 }
                 self.ask(offset, segment_end, sources, facts);
             }
             (Phase::FetchingRemote { offset, segment_end }, refusal) => {
                 self.attempt.has_remote_failed = refusal == RepairOutcome::Failed;
-                self.attempt.may_have_copy |= self.attempt.has_remote_failed;
-                (self.attempt.from, self.attempt.last_missing) = (segment_end, Some(offset));
+                self.attempt.skip_segment(offset, segment_end);
             }
             (Phase::Comparing { leader, offset, epoch }, RepairOutcome::Verified { log_start, leader_epoch, .. }) => {
                 // A restored leader may have given the same offsets to other records. Then this log is their last copy.
@@ -424,7 +514,12 @@ impl ReplicaRepair {
                 if leader_epoch == epoch || (log_start > offset && leader_epoch < 0) {
                     self.phase = Phase::Verifying { leader, offset: 0, end: None };
                 } else {
-                    self.give_up(facts, now);
+                    (self.may_rejoin, self.loss) = (true, None);
+                    let silent = self.attempt.silent.or(facts.absent_replica());
+                    match silent.filter(|_| self.state != RepairState::NoIntactCopy) {
+                        Some(silent) => self.wait_for(RepairObstacle::Unreachable(silent), facts, now),
+                        None => self.back_off(RepairState::NoIntactCopy, facts, now),
+                    }
                 }
             }
             (Phase::Comparing { leader, offset, .. }, outcome) => {
@@ -436,7 +531,10 @@ impl ReplicaRepair {
             (Phase::Replacing { .. }, RepairOutcome::Progress) => {
                 (self.phase, self.state, self.is_copying) = (Phase::CatchingUp, RepairState::Copying, true);
             }
-            _ => self.back_off(RepairState::Waiting, facts, now),
+            (Phase::Replacing { .. }, _) => self.wait_for(RepairObstacle::NoRoomForCopy, facts, now),
+            // The log has changed during the attempt, or is not flushed yet.
+            _ if self.backoff_ms < MAX_BACKOFF_MS => self.back_off(self.state, facts, now),
+            _ => self.wait_for(RepairObstacle::Volume, facts, now),
         }
     }
 
@@ -447,23 +545,17 @@ impl ReplicaRepair {
         } else if offset < facts.tiered_end && !self.attempt.has_remote_failed {
             self.phase = Phase::FetchingRemote { offset, segment_end };
         } else {
-            (self.attempt.from, self.attempt.last_missing) = (segment_end, Some(offset));
+            self.attempt.skip_segment(offset, segment_end);
         }
     }
 
-    /// Decides what follows if patches have not removed all damage.
-    fn end_patching(&mut self, facts: &RepairFacts<'_>, now: MonotonicTime) {
-        match facts.other_leader() {
-            Some(leader) if self.attempt.has_other_copy => {
-                self.phase = match facts.required_epoch() {
-                    Some(epoch) => Phase::Comparing { leader, offset: facts.high_watermark - 1, epoch },
-                    None => Phase::Verifying { leader, offset: 0, end: None },
-                };
-            }
-            // This replica leads. It leaves the ISR as soon as the intact one has joined.
-            _ if self.attempt.has_other_copy => self.back_off(RepairState::Waiting, facts, now),
-            _ => self.give_up(facts, now),
-        }
+    /// Finds out whether the leader's whole log can be copied.
+    fn try_copy(&mut self, facts: &RepairFacts<'_>, now: MonotonicTime) {
+        let Some(leader) = facts.other_leader() else { return self.give_up(facts, now) };
+        self.phase = match facts.required_epoch() {
+            Some(epoch) => Phase::Comparing { leader, offset: facts.high_watermark - 1, epoch },
+            None => Phase::Verifying { leader, offset: 0, end: None },
+        };
     }
 
     fn continue_verification(
@@ -481,24 +573,77 @@ impl ReplicaRepair {
             RepairOutcome::Verified { next_offset, log_end, .. } if log_end >= facts.high_watermark => {
                 let end = end.unwrap_or(log_end);
                 if next_offset >= end {
-                    (self.phase, self.state) = (replacing, state);
+                    (self.phase, self.state, self.may_rejoin) = (replacing, state, false);
                 } else if next_offset > offset {
                     self.phase = Phase::Verifying { leader, offset: next_offset, end: Some(end) };
                 } else {
-                    self.back_off(RepairState::Waiting, facts, now);
+                    self.wait_for(RepairObstacle::Unreachable(leader), facts, now);
                 }
             }
-            RepairOutcome::SourceLacks => self.give_up(facts, now),
-            _ => self.back_off(RepairState::Waiting, facts, now),
+            RepairOutcome::Verified { .. } => self.wait_for(RepairObstacle::LeaderBehind(leader), facts, now),
+            RepairOutcome::SourceLacks | RepairOutcome::SourceDamaged { .. } => {
+                // The leader has only now noticed its damage, and the next attempt gets other answers.
+                if self.attempt.intact == Some(leader) {
+                    return self.wait_for(RepairObstacle::LeaderDamaged(leader), facts, now);
+                }
+                self.give_up(facts, now);
+            }
+            _ => {
+                self.attempt.silent = Some(leader);
+                self.give_up(facts, now);
+            }
         }
     }
 
-    /// Ends an attempt in which no replica that responded could help.
+    /// Ends an attempt that could neither patch the log nor copy the leader's.
     fn give_up(&mut self, facts: &RepairFacts<'_>, now: MonotonicTime) {
-        // The restart of a broker does not change what its replica has answered before.
-        let may_have_copy = self.attempt.may_have_copy && self.state != RepairState::NoIntactCopy;
-        let state = if may_have_copy { RepairState::Waiting } else { RepairState::NoIntactCopy };
-        self.back_off(state, facts, now);
+        let Attempt { lost, silent, intact, unusable, has_volume_failed, has_remote_failed, .. } = self.attempt.clone();
+        let is_member = |id: Option<BrokerId>| id.is_some_and(|id| facts.partition.isr.contains(&id));
+        // An intact member leads once the damaged ones have left. Silence changes nothing, or each restart would cause elections.
+        if has_volume_failed || is_member(intact) {
+            self.may_rejoin = false;
+        } else if !is_member(silent) && facts.partition.leader.is_some() {
+            self.may_rejoin = true;
+        }
+        let unknown = silent.map(RepairObstacle::Unreachable).or(has_remote_failed.then_some(RepairObstacle::Bucket));
+        let earlier = self.loss.take().filter(|(known, _)| lost.as_ref().is_some_and(|lost| lost.start == known.start));
+        let obstacle = match (lost, unknown) {
+            (Some(lost), None) => return self.confirm_loss(lost, earlier.map_or(now, |(_, since)| since), facts, now),
+            // The restart of a broker does not change what its replica has answered before.
+            (Some(_), Some(_)) if earlier.is_some() && self.state == RepairState::NoIntactCopy => {
+                self.loss = earlier;
+                return self.back_off(RepairState::NoIntactCopy, facts, now);
+            }
+            _ if has_volume_failed => RepairObstacle::Volume,
+            (_, Some(unknown)) => unknown,
+            (None, None) => match (intact, unusable) {
+                (Some(intact), _) => RepairObstacle::IntactFollower(intact),
+                (None, Some(unusable)) => RepairObstacle::Unmergeable(unusable),
+                _ if facts.partition.replicas.len() == 1 => {
+                    return self.back_off(RepairState::NoIntactCopy, facts, now);
+                }
+                _ => facts.other_leader().map_or(RepairObstacle::NoLeader, RepairObstacle::LeaderDamaged),
+            },
+        };
+        self.wait_for(obstacle, facts, now);
+    }
+
+    /// All other replicas have lacked these offsets since that time.
+    fn confirm_loss(&mut self, lost: Range<Offset>, since: MonotonicTime, facts: &RepairFacts<'_>, now: MonotonicTime) {
+        // Without an end, no source was damaged there.
+        let is_certain = lost.end == Offset::MAX || now.millis_since(since) >= LOSS_CONFIRMATION_MS;
+        self.loss = Some((lost, since));
+        if is_certain {
+            self.back_off(RepairState::NoIntactCopy, facts, now);
+        } else {
+            self.backoff_ms = MIN_BACKOFF_MS;
+            self.back_off(RepairState::Repairing, facts, now);
+        }
+    }
+
+    fn wait_for(&mut self, obstacle: RepairObstacle, facts: &RepairFacts<'_>, now: MonotonicTime) {
+        self.obstacle = Some(obstacle);
+        self.back_off(RepairState::Waiting, facts, now);
     }
 
     fn back_off(&mut self, state: RepairState, facts: &RepairFacts<'_>, now: MonotonicTime) {
@@ -509,7 +654,15 @@ impl ReplicaRepair {
     }
 }
 
+/// Whether a partition has no leader because the logs of all its replicas, which are several, are listed as lost.
+pub fn has_lost_all_ends(partition: &PartitionImage) -> bool {
+    let PartitionImage { leader, replicas, lost_logs, .. } = partition;
+    leader.is_none() && replicas.len() > 1 && replicas.iter().all(|id| lost_logs.contains(id))
+}
+
+type Circumstances = (PartitionEpoch, usize, usize, Offset);
+
 /// What may let an attempt succeed that has just failed. Other replicas may have the records of new damage.
-fn circumstances(facts: &RepairFacts<'_>) -> (PartitionEpoch, usize, usize) {
-    (facts.partition.partition_epoch, facts.live_replicas().len(), facts.damaged_ranges)
+fn circumstances(facts: &RepairFacts<'_>) -> Circumstances {
+    (facts.partition.partition_epoch, facts.live_replicas().len(), facts.damaged_ranges, facts.first_damaged)
 }

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 //! Collects the damage that this broker has found on its volume, and the data that it keeps until a person decides what
-//! to do with it. Also collects the problems of tiered storage.
+//! to do with it. Also collects stalled tasks and the problems of tiered storage.
 //!
 //! DescribeLogDirs reports these findings to `odradek health`, the console and the operator. Collecting them reads only
 //! from memory. `backup` reports the recovery point, deleted topics and restores.
@@ -9,7 +9,7 @@ mod backup;
 use std::cmp::Reverse;
 
 use odradek_replication_tasks::folder::SetAsideDirectory;
-use odradek_replication_tasks::{DamagedReplica, RepairState};
+use odradek_replication_tasks::{DamagedReplica, RepairState, Stall};
 use odradek_status_api::TieredStorageView;
 use odradek_wire::messages::{LogDirFindings, ReplicaFinding, ReplicaFindings, SetAsideLogDir, TieredStorageReport};
 
@@ -36,6 +36,7 @@ impl Broker {
             set_aside_count: i32::try_from(set_aside.len()).unwrap_or(i32::MAX),
             set_aside_bytes: signed(set_aside.iter().map(|directory| directory.bytes).sum()),
             set_aside: largest.into_iter().take(LogDirFindings::MAX_LISTED).map(listed).collect(),
+            stalled: first_of(self.stalled_tasks()),
         }
     }
 
@@ -87,6 +88,15 @@ impl Broker {
         })
     }
 
+    fn stalled_tasks(&self) -> Vec<ReplicaFinding> {
+        let image = self.image();
+        let finding = |Stall { key, description, .. }| {
+            let topic = (*image.topic_by_id(key.topic)?.name).into();
+            Some(ReplicaFinding { topic, partition_index: key.partition, detail: description.into() })
+        };
+        self.replica_manager.stalls().into_iter().filter_map(finding).collect()
+    }
+
     fn refused_truncations(&self) -> Vec<ReplicaFinding> {
         let mut found = Vec::new();
         for topic in self.replicas.topics() {
@@ -118,10 +128,11 @@ fn damage(replica: &DamagedReplica) -> ReplicaFinding {
     let offsets = replica.offsets.as_ref().filter(|offsets| !offsets.is_empty());
     let offsets = offsets.map(|offsets| format!(", offsets {} to {}", offsets.start, offsets.end - 1));
     let reason: String = replica.reason.chars().take(MAX_REASON_LENGTH).collect();
+    let obstacle: String = replica.obstacle.chars().take(MAX_REASON_LENGTH).collect();
     let state = match replica.state {
         RepairState::Repairing => "copying these records from another replica",
         RepairState::Copying => "copying the whole log from the leader",
-        RepairState::Waiting => "waiting for another replica or for free space",
+        RepairState::Waiting => &obstacle,
         RepairState::NoIntactCopy => "no replica has an intact copy",
     };
     let detail = format!("{file}{}: {reason}; {state}", offsets.unwrap_or_default()).into();

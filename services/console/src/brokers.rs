@@ -241,13 +241,14 @@ fn usage(volume: &Volume) -> Markup {
     html! { (used) @if damaged > 0 { div { (status(tone, format::count(damaged, "damaged replica"))) } } }
 }
 
-/// The section about replicas that are damaged or refuse a truncation; nothing if there are none.
+/// The section about replicas that are damaged, refuse a truncation or make no progress; nothing if there are none.
 fn affected_replicas(findings: &Findings) -> Markup {
     const TITLE: &str = "Replicas that need attention";
     let kinds = [
         (&findings.refusing_truncation, status(Tone::Bad, "Refuses a truncation")),
         (&findings.unrepaired, status(Tone::Bad, "Damaged, repair blocked")),
         (&findings.repairing, status(Tone::Warning, "Damaged, under repair")),
+        (&findings.stalled, status(Tone::Warning, "No progress")),
     ];
     let count: usize = kinds.iter().map(|(replicas, _)| replicas.count).sum();
     if count == 0 {

@@ -196,6 +196,23 @@ tests:
         summary: Broker bad-1-0 has damaged replicas that it cannot repair.
         runbook_url: docs/guides/alerts.md#odradekdamagenotrepaired
 
+- name: tasks of replicas make no progress
+  interval: 1m
+  input_series:
+  - series: odradek_stalled_tasks{odradek_cluster="bad",instance="bad-0-0",task="retention"}
+    values: 0 2x60
+  - series: odradek_stalled_tasks{odradek_cluster="good",instance="good-0-0",task="retention"}
+    values: 0 1x5 0x55
+  alert_rule_test:
+  - {alertname: OdradekTaskStalled, eval_time: 10m, exp_alerts: []}
+  - alertname: OdradekTaskStalled
+    eval_time: 11m
+    exp_alerts:
+    - exp_labels: {severity: warning, odradek_cluster: bad, instance: bad-0-0, task: retention}
+      exp_annotations:
+        summary: On broker bad-0-0, the retention of 2 replicas makes no progress.
+        runbook_url: docs/guides/alerts.md#odradektaskstalled
+
 - name: replicas refuse a truncation
   interval: 1m
   input_series:

@@ -294,6 +294,9 @@ impl Replica {
         let (effects, result) = partition.complete_response(completed);
         self.release(partition);
         self.execute(effects);
+        if let Err(FollowError::Storage(LogError::Disk(error))) = &result {
+            self.reader.suspect_file(error);
+        }
         result
     }
 

@@ -471,9 +471,12 @@ impl Replica {
         let succeeded = result.is_ok();
         let is_postponed = result.as_ref().is_err_and(FlushError::is_retriable);
         let was_postponed = self.is_flush_postponed.swap(is_postponed, Ordering::AcqRel);
+        if let Err(FlushError(error)) = &result {
+            self.reader.suspect_file(error);
+        }
         match &result {
             Err(error) if !is_postponed => self.fail(error),
-            Err(FlushError(error)) if !was_postponed => {
+            Err(FlushError(error)) if !was_postponed && !error.is_gate_closed() => {
                 tracing::warn!(topic = %self.topic, partition = self.index, %error, "log flush failed; retrying every second");
             }
             _ => {}

@@ -10,7 +10,8 @@ use odradek_metadata::{Image, PartitionImage, TopicImage};
 use odradek_model::{LeaderEpoch, TopicIdPartition, TopicPartition, TopicSettings};
 use odradek_platform::health::VitalThread;
 use odradek_replication::{
-    CheckpointReason, LocalReplica, MetadataApplier, PartitionDelta, ReplicaAction, TieredDelta, role_change,
+    CheckpointReason, LocalReplica, MetadataApplier, PartitionDelta, ReplicaAction, ReplicaTask, TieredDelta,
+    role_change,
 };
 
 use super::ReplicaManager;
@@ -412,6 +413,11 @@ impl ReplicaManager {
             return;
         }
         let (topic, partition) = (&change.topic.name, change.key.partition);
+        self.replicas.explain_stall(
+            change.key,
+            ReplicaTask::Replication,
+            &format_args!("cannot open the log: {error}"),
+        );
         if is_shortage(&error) {
             if !is_retry {
                 tracing::error!(%topic, partition, %error, "cannot open the replica; it is offline until a retry succeeds");

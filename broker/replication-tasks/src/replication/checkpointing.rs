@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use odradek_platform::threads::on_blocking_thread;
+use odradek_replication::ReplicaTask;
 use odradek_replication::jobs::{CHECKPOINT_BACKOFF_MS, RequestedCheckpoints};
 
 use super::{Replication, TaskContext};
@@ -20,7 +21,17 @@ pub(super) async fn run(replication: Arc<Replication>, context: TaskContext) {
         }
         let added = std::mem::take(&mut *replication.truncated_replicas.lock());
         let Some(replicas) = context.replicas.upgrade() else { return };
-        (has_failed, requested) =
-            on_blocking_thread(move || (requested.write(&mut &*replicas, added).is_err(), requested)).await;
+        (has_failed, requested) = on_blocking_thread(move || {
+            let Err(error) = requested.write(&mut &*replicas, added) else { return (false, requested) };
+            for key in requested.waiting() {
+                replicas.explain_stall(
+                    key,
+                    ReplicaTask::Replication,
+                    &format_args!("cannot write the checkpoints: {error}"),
+                );
+            }
+            (true, requested)
+        })
+        .await;
     }
 }

@@ -3,15 +3,15 @@
 //! replicas, and report each outcome to the fetcher.
 use std::collections::{BTreeMap, HashMap};
 use std::pin::pin;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use odradek_model::{BrokerEpoch, TopicId, TopicIdPartition};
 use odradek_partition::{FetchPlan, FollowerStep, LeaderFetchResponse, LeaderOffsets, OffsetsPlan};
 use odradek_platform::threads::finished;
 use odradek_replication::{
-    FetchSettings, FetcherId, FetcherRequest, FetcherStep, Lane, PartitionFetchOutcome, PartitionRequest, ResponseLoad,
-    SessionError,
+    FetchSettings, FetcherId, FetcherRequest, FetcherStep, Lane, PartitionFetchOutcome, PartitionRequest, ReplicaTask,
+    ResponseLoad, SessionError,
 };
 use odradek_wire::messages::{
     EARLIEST_TIMESTAMP, FetchPartition, FetchRequest, FetchResponse, FetchTopic, ForgottenTopic, LATEST_TIMESTAMP,
@@ -216,8 +216,30 @@ impl FetchRound<'_> {
     fn handle_failure(&self, fetch: &FetcherRequest, error: &ReplicaClientError) {
         let (leader, named, forgotten) = (self.id.leader, fetch.named.len(), fetch.forgotten.len());
         tracing::info!(%leader, named, forgotten, %error, "replica fetch failed; backing off");
+        self.explain_failure(&fetch.named, error);
         let now = self.replicas.clock.monotonic();
         self.fetcher.lock().fail_fetch(fetch, now);
+    }
+
+    fn explain_failure<P>(&self, requests: &[PartitionRequest<P>], error: &ReplicaClientError) {
+        let cause = format!("a request to the leader, broker {}, has failed: {error}", self.id.leader);
+        for request in requests {
+            self.replicas.explain_stall(request.key, ReplicaTask::Replication, &cause);
+        }
+    }
+
+    fn explain_rejection(&self, request: &PartitionRequest<FetchPlan>, code: ErrorCode) {
+        let (leader, offset) = (self.id.leader, request.plan.fetch_offset);
+        let verb = if matches!(code, ErrorCode::KafkaStorageError | ErrorCode::CorruptMessage) {
+            "cannot read"
+        } else {
+            "does not serve"
+        };
+        self.replicas.explain_stall(
+            request.key,
+            ReplicaTask::Replication,
+            &format_args!("the leader, broker {leader}, {verb} its log at offset {offset}: {}", code.name()),
+        );
     }
 
     fn request(&self, fetch: &FetcherRequest, epoch: BrokerEpoch) -> FetchRequest {
@@ -273,6 +295,9 @@ impl FetchRound<'_> {
         let (diverging, records) =
             (data.diverging_epoch, data.records.and_then(Records::into_bytes).unwrap_or_default());
         let bytes = records.len();
+        if code != 0 {
+            self.explain_rejection(&request, ErrorCode::from_code(code).unwrap_or(ErrorCode::UnknownServerError));
+        }
         let response = match ErrorCode::from_code(code) {
             Some(ErrorCode::None) if diverging.epoch >= 0 || diverging.end_offset >= 0 => {
                 LeaderFetchResponse::Diverging { epoch: diverging.epoch, end_offset: diverging.end_offset }
@@ -332,7 +357,7 @@ impl FetchRound<'_> {
         let mut applying = Vec::new();
         for response in responses {
             let (request, bytes) = (response.request, response.bytes);
-            let (may_block, work) = response.start();
+            let (may_block, work) = response.start(Arc::downgrade(&self.replicas));
             // For each partition, so that only one slow write delays the others.
             if turn.is_some()
                 && !may_block
@@ -379,10 +404,10 @@ impl FetchRound<'_> {
                         }
                     }
                 }
-                Err(error) => tracing::info!(
-                    leader = %self.id.leader, %error,
-                    "cannot list the leader's offsets; backing off"
-                ),
+                Err(error) => {
+                    tracing::info!(leader = %self.id.leader, %error, "cannot list the leader's offsets; backing off");
+                    self.explain_failure(&requests, &error);
+                }
             }
         }
         let applied = {
@@ -398,7 +423,8 @@ impl FetchRound<'_> {
                     (*request, self.replicas.replica(request.key).zip(offsets))
                 })
                 .collect();
-            let apply = move || replicas.into_iter().map(apply_offsets).collect::<Vec<_>>();
+            let all = Arc::clone(&self.replicas);
+            let apply = move || replicas.into_iter().map(|response| apply_offsets(&all, response)).collect::<Vec<_>>();
             finished(self.replicas.disk_threads.append(apply)).await
         };
         for (request, outcome) in applied {
@@ -427,11 +453,17 @@ impl FetchRound<'_> {
 
 impl ReplicaResponse {
     /// Returns whether applying the response is likely to wait for the disk, and that work.
-    fn start(self) -> (bool, impl FnOnce() -> (PartitionRequest<FetchPlan>, PartitionFetchOutcome) + Send + 'static) {
+    fn start(
+        self,
+        replicas: Weak<Replicas>,
+    ) -> (bool, impl FnOnce() -> (PartitionRequest<FetchPlan>, PartitionFetchOutcome) + Send + 'static) {
         let Self { replica, request, response, bytes } = self;
         let started = replica.start_fetch_response(&request.plan, response);
         (started.may_block(), move || {
             let applied = replica.finish_fetch_response(&request.plan, started).inspect_err(|error| {
+                if let Some(replicas) = replicas.upgrade() {
+                    replicas.explain_stall(request.key, ReplicaTask::Replication, error);
+                }
                 tracing::warn!(
                     topic = %replica.topic, partition = replica.index, %error,
                     "cannot apply the leader's response; backing off"
@@ -445,11 +477,15 @@ impl ReplicaResponse {
 type OffsetsResponse = (PartitionRequest<OffsetsPlan>, Option<(Arc<Replica>, LeaderOffsets)>);
 
 /// Applies the leader's offsets to the replica. Blocks.
-fn apply_offsets((request, replicas): OffsetsResponse) -> (PartitionRequest<OffsetsPlan>, PartitionFetchOutcome) {
+fn apply_offsets(
+    all: &Replicas,
+    (request, replicas): OffsetsResponse,
+) -> (PartitionRequest<OffsetsPlan>, PartitionFetchOutcome) {
     let outcome = match replicas {
         Some((replica, offsets)) => match replica.handle_offsets_response(&request.plan, offsets) {
             Ok(()) => PartitionFetchOutcome::Applied { bytes: 0 },
             Err(error) => {
+                all.explain_stall(request.key, ReplicaTask::Replication, &error);
                 tracing::warn!(
                     topic = %replica.topic, partition = replica.index, %error,
                     "cannot apply the leader's response; backing off"

@@ -37,6 +37,11 @@ impl<R> Default for RequestedCheckpoints<R> {
 }
 
 impl<R: ReplicaHandle> RequestedCheckpoints<R> {
+    /// The partitions that wait for the retry of a failed write.
+    pub fn waiting(&self) -> impl Iterator<Item = TopicIdPartition> {
+        self.waiting.keys().copied()
+    }
+
     /// Writes the checkpoints for `added`, the replicas that have requested them since the last call, and for the replicas
     /// of a failed call. Blocks.
     ///

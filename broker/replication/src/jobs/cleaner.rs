@@ -19,8 +19,8 @@ use crate::planted::{Planted, PlantedBug};
 #[derive(Debug, Default)]
 pub struct LogCleaner {
     retry_ms: i64,
-    /// When the compaction of a log has failed.
-    failed: BTreeMap<TopicIdPartition, MonotonicTime>,
+    /// When the compaction of a log has failed, and why.
+    failed: BTreeMap<TopicIdPartition, (MonotonicTime, String)>,
     planted: Planted,
 }
 
@@ -65,6 +65,16 @@ impl LogCleaner {
         Self { retry_ms, ..Self::default() }
     }
 
+    /// The logs that are skipped after a failure, each with the time and the error.
+    pub fn failures(&self) -> &BTreeMap<TopicIdPartition, (MonotonicTime, String)> {
+        &self.failed
+    }
+
+    /// Stops skipping a log, because a repair has removed the likely cause of its failure.
+    pub fn retry(&mut self, key: TopicIdPartition) {
+        self.failed.remove(&key);
+    }
+
     /// Starts a pass over the log with the highest dirty ratio, if any log is due. Blocks.
     pub fn start_pass<B: LocalReplicas>(
         &mut self,
@@ -72,7 +82,7 @@ impl LogCleaner {
         options: CleanerOptions,
     ) -> (Option<Compaction<B::Replica>>, CleanerSurvey) {
         let (now, now_ms, retry_ms) = (broker.now(), broker.now_ms(), self.retry_ms);
-        self.failed.retain(|_, at| now.millis_since(*at) < retry_ms);
+        self.failed.retain(|_, (at, _)| now.millis_since(*at) < retry_ms);
         let (skipped, mut survey) = (self.failed.len(), CleanerSurvey::default());
         let compaction = self.find_dirtiest(broker, now_ms, &mut survey).and_then(|replica| {
             match self.start_cleaning(broker, &replica, now_ms, options) {
@@ -174,6 +184,6 @@ impl LogCleaner {
             topic = %replica.topic(), partition = replica.key().partition, %error, backoff_ms = self.retry_ms,
             "cannot compact the log; backing off"
         );
-        self.failed.insert(replica.key(), now);
+        self.failed.insert(replica.key(), (now, error.to_string()));
     }
 }

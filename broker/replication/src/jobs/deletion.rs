@@ -8,7 +8,7 @@ use odradek_log::LogError;
 use odradek_model::{Offset, Timestamp};
 use odradek_partition::{DeleteRecordsError, PartitionEffect, WaitToken};
 
-use super::port::{Checkpoint, LocalReplicas};
+use super::port::{Checkpoint, LocalReplicas, ReplicaHandle as _};
 
 /// Deletes the records and the producers of a replica that have expired. Returns when retention is due again even if the
 /// replica does not change, if ever. Blocks.
@@ -31,6 +31,9 @@ pub fn apply_retention<B: LocalReplicas>(
             if broker.inspect(replica, |partition| partition.following().is_some()) {
                 broker.execute(replica, vec![PartitionEffect::Checkpoint]);
             }
+        }
+        if let Err(LogError::Disk(error)) = &deleted {
+            replica.reader().suspect_file(error);
         }
         if !deleted?.is_incomplete {
             return Ok(due_ms);

@@ -132,6 +132,11 @@ pub struct FetchEpochs {
 }
 
 impl FetchEpochs {
+    /// Whether a repair keeps the replica from fetching in this leader epoch.
+    pub fn excludes(&self, epoch: LeaderEpoch) -> bool {
+        self.max.load(Ordering::Relaxed) < epoch
+    }
+
     /// The epochs of a replica that was just opened. A damaged one does not fetch until its repair allows that.
     pub fn new(log: &LogReader) -> Self {
         Self { max: AtomicI32::new(if log.is_damaged() { -1 } else { LeaderEpoch::MAX }), last: AtomicI32::new(-1) }

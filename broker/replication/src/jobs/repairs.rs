@@ -10,14 +10,14 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use odradek_log::{LogError, RewriteProgress, SegmentRepair};
+use odradek_log::{LogDamage, LogError, RewriteProgress, SegmentRepair};
 use odradek_metadata::Image;
 use odradek_model::{BrokerId, LeaderEpoch, Offset, PartitionEpoch, TopicIdPartition, TopicName, TopicPartition};
 use odradek_partition::Partition;
 
 use super::port::{LocalReplicas, ReplicaHandle};
 use crate::planted::{Planted, PlantedBug};
-use crate::repair::{LogCondition, RepairFacts, RepairOutcome, RepairState, RepairStep, ReplicaRepair};
+use crate::repair::{LogCondition, RepairFacts, RepairObstacle, RepairOutcome, RepairState, RepairStep, ReplicaRepair};
 
 /// A replica of this broker that is damaged, or is being copied again after damage.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -28,12 +28,15 @@ pub struct DamagedReplica {
     pub partition: i32,
     /// The name of the damaged file in the partition's directory. Empty if the damage concerns the whole log.
     pub file: String,
-    /// The first range of offsets that cannot be read, if that is known.
+    /// The first range of offsets that cannot be read, if that is known. In the state [`RepairState::NoIntactCopy`], the first
+    /// range that no replica can read.
     pub offsets: Option<Range<Offset>>,
     /// What is wrong.
     pub reason: String,
     /// How far the repair is.
     pub state: RepairState,
+    /// Why the repair waits. Empty in the other states.
+    pub obstacle: String,
 }
 
 /// The result of [`Repairs::refresh`].
@@ -63,6 +66,8 @@ pub enum RepairAction {
     },
     /// Read the batches at this offset from the bucket, and add them to the unfinished segment.
     ReadRemote(Offset),
+    /// Append the batches that continue the log, from the cut files of this replica or from another replica.
+    Extend,
     /// Replace the log with an empty one, unless the partition no longer has this epoch.
     ReplaceLog(PartitionEpoch),
     /// The repair has ended. Drop the unfinished segment.
@@ -81,7 +86,8 @@ struct ReplicaSnapshot {
     key: TopicIdPartition,
     image: Arc<Image>,
     condition: LogCondition,
-    damaged_ranges: usize,
+    damage: Vec<LogDamage>,
+    log_start: Offset,
     high_watermark: Offset,
     committed_epoch: Option<LeaderEpoch>,
     last_fetch_epoch: LeaderEpoch,
@@ -90,7 +96,7 @@ struct ReplicaSnapshot {
 impl ReplicaSnapshot {
     /// `None` if the partition was deleted, or no longer has a replica on this broker.
     fn facts(&self) -> Option<RepairFacts<'_>> {
-        let Self { local, condition, damaged_ranges, high_watermark, committed_epoch, last_fetch_epoch, .. } = *self;
+        let Self { local, condition, log_start, high_watermark, committed_epoch, last_fetch_epoch, .. } = *self;
         let partition = self.image.partition(self.key).filter(|partition| partition.replicas.contains(&local))?;
         let image = &*self.image;
         Some(RepairFacts {
@@ -98,7 +104,9 @@ impl ReplicaSnapshot {
             image,
             partition,
             condition,
-            damaged_ranges,
+            damaged_ranges: self.damage.len(),
+            log_start,
+            first_damaged: self.damage.first().map_or(log_start, |damage| damage.offsets.start.max(log_start)),
             high_watermark,
             committed_epoch,
             last_fetch_epoch,
@@ -119,12 +127,37 @@ struct RepairEntry {
     last_fetch_epoch: LeaderEpoch,
     /// The basis of the action that is being executed.
     running: Option<ReplicaSnapshot>,
+    /// The error of the last operation on the volume that has failed.
+    volume_error: Option<String>,
 }
 
 impl RepairEntry {
+    /// Updates the description for administrators, and logs it if a person may have to act.
+    fn describe(&mut self, ranges: &[LogDamage]) {
+        let (shown, lost) = (&mut self.shown, self.repair.lost_offsets());
+        let Range { start, end } = lost.clone().unwrap_or(0..Offset::MAX);
+        let mut state = self.repair.state();
+        if let Some(damage) = ranges.iter().find(|damage| damage.offsets.end > start && damage.offsets.start < end) {
+            shown.file = damage.file.file_name().unwrap_or_default().to_string_lossy().into_owned();
+            shown.offsets = Some(damage.offsets.start.max(start)..damage.end_with(ranges).min(end));
+            shown.reason.clone_from(&damage.reason);
+        } else if lost.is_some() {
+            // The lost records were deleted since the last attempt.
+            state = RepairState::Repairing;
+        }
+        let obstacle = match (self.repair.obstacle(), &self.volume_error) {
+            (Some(obstacle @ RepairObstacle::Volume), Some(error)) => format!("{obstacle}: {error}"),
+            (obstacle, _) => obstacle.map(|obstacle| obstacle.to_string()).unwrap_or_default(),
+        };
+        if (state, &obstacle) != (shown.state, &shown.obstacle) {
+            (shown.state, shown.obstacle) = (state, obstacle);
+            log_state(shown);
+        }
+    }
+
     fn snapshot(&mut self, broker: &impl LocalReplicas, key: TopicIdPartition) -> ReplicaSnapshot {
         let image = broker.applied_image();
-        let (condition, damaged_ranges, (high_watermark, committed_epoch)) = if let Some(replica) =
+        let (condition, damage, log_start, (high_watermark, committed_epoch)) = if let Some(replica) =
             broker.find_replica(key)
         {
             let (last_fetch_epoch, is_offline, committed) = broker.inspect(&replica, |partition| {
@@ -139,10 +172,10 @@ impl RepairEntry {
             } else {
                 LogCondition::Intact
             };
-            (condition, replica.reader().damage().len(), committed)
+            (condition, replica.reader().damage(), replica.reader().local_start().0, committed)
         } else {
             let at = TopicPartition { topic: self.shown.topic.clone(), partition: key.partition };
-            (LogCondition::Offline, 0, broker.previous_high_watermark(&at))
+            (LogCondition::Offline, Vec::new(), 0, broker.previous_high_watermark(&at))
         };
         let (local, last_fetch_epoch) = (broker.broker_id(), self.last_fetch_epoch);
         ReplicaSnapshot {
@@ -150,7 +183,8 @@ impl RepairEntry {
             key,
             image,
             condition,
-            damaged_ranges,
+            damage,
+            log_start,
             high_watermark,
             committed_epoch,
             last_fetch_epoch,
@@ -190,8 +224,9 @@ impl Repairs {
                 offsets: None,
                 reason: reason.to_owned(),
                 state: repair.state(),
+                obstacle: String::new(),
             };
-            RepairEntry { repair, shown, last_fetch_epoch: -1, running: None }
+            RepairEntry { repair, shown, last_fetch_epoch: -1, running: None, volume_error: None }
         });
     }
 
@@ -222,14 +257,10 @@ impl Repairs {
         for (key, entry) in &mut self.entries {
             let snapshot = entry.snapshot(broker, *key);
             let Some(facts) = snapshot.facts() else { continue };
-            entry.shown.state = entry.repair.state();
+            entry.describe(&snapshot.damage);
             to_report.extend(entry.repair.needs_report(&facts).then_some(*key));
             let Some(replica) = broker.find_replica(*key) else { continue };
             limit_fetching(broker, &replica, entry.repair.max_fetch_epoch(&facts));
-            if let Some(damage) = replica.reader().damage().into_iter().next() {
-                entry.shown.file = damage.file.file_name().unwrap_or_default().to_string_lossy().into_owned();
-                (entry.shown.offsets, entry.shown.reason) = (Some(damage.offsets), damage.reason);
-            }
         }
         RepairReport { damaged: self.entries.values().map(|entry| entry.shown.clone()).collect(), to_report }
     }
@@ -242,9 +273,7 @@ impl Repairs {
         let Some(entry) = self.entries.get_mut(&key) else { return RepairAction::Wait };
         let snapshot = entry.snapshot(broker, key);
         let Some(facts) = snapshot.facts() else { return self.end(broker, key) };
-        let before = entry.repair.state();
         let step = entry.repair.next_step(&facts, broker.now());
-        log_state(&entry.shown, before, entry.repair.state());
         let action = match step {
             RepairStep::Wait => return RepairAction::Wait,
             RepairStep::Done => return self.end(broker, key),
@@ -254,6 +283,7 @@ impl Repairs {
             RepairStep::VerifyLeader { leader, offset } => {
                 RepairAction::Read { source: leader, offset, verify_only: true }
             }
+            RepairStep::Extend => RepairAction::Extend,
             RepairStep::ReplaceLog => RepairAction::ReplaceLog(facts.partition.partition_epoch),
         };
         entry.running = Some(snapshot);
@@ -265,9 +295,16 @@ impl Repairs {
         let Some(entry) = self.entries.get_mut(&key) else { return };
         let snapshot = entry.running.take();
         let Some(facts) = snapshot.as_ref().and_then(ReplicaSnapshot::facts) else { return };
-        let before = entry.repair.state();
         entry.repair.complete(outcome, &facts, broker.now());
-        log_state(&entry.shown, before, entry.repair.state());
+    }
+
+    /// Takes the place of [`Self::complete`] if the action could not read or write the log.
+    pub fn fail(&mut self, broker: &impl LocalReplicas, key: TopicIdPartition, error: &LogError) {
+        let Some(entry) = self.entries.get_mut(&key) else { return };
+        tracing::warn!(topic = %entry.shown.topic, partition = key.partition, %error, "cannot repair the log; retrying later");
+        entry.volume_error = Some(error.to_string());
+        let is_shortage = matches!(error, LogError::Disk(error) if error.is_lack_of_resources());
+        self.complete(broker, key, RepairOutcome::VolumeFailed { is_shortage });
     }
 
     /// Ends the repair of a replica that is intact or gone.
@@ -294,7 +331,7 @@ fn limit_fetching<B: LocalReplicas>(broker: &mut B, replica: &Arc<B::Replica>, m
 /// Executes [`RepairAction::Rewrite`]. `segment` is the unfinished segment of earlier actions. Blocks.
 ///
 /// # Errors
-/// Fails if the log cannot be read or written. The outcome of the action is then [`RepairOutcome::Failed`].
+/// Fails if the log cannot be read or written. The caller passes the error to [`Repairs::fail`].
 pub fn rewrite_segment(
     broker: &mut impl LocalReplicas,
     key: TopicIdPartition,
@@ -324,14 +361,13 @@ pub fn rewrite_segment(
     })
 }
 
-fn log_state(shown: &DamagedReplica, before: RepairState, state: RepairState) {
-    let DamagedReplica { topic, partition, file, offsets, reason, .. } = shown;
+fn log_state(shown: &DamagedReplica) {
+    let DamagedReplica { topic, partition, file, offsets, reason, state, obstacle } = shown;
     let (first_offset, last_offset) = offsets.as_ref().map(|offsets| (offsets.start, offsets.end - 1)).unzip();
     match state {
-        _ if state == before => {}
         RepairState::Waiting => tracing::warn!(
-            %topic, partition, file, first_offset, last_offset, reason,
-            "the repair of a damaged log waits for an intact replica, a leader, or space on the volume"
+            %topic, partition, file, first_offset, last_offset, reason, cause = obstacle,
+            "the repair of a damaged log has to wait; retrying later"
         ),
         RepairState::NoIntactCopy => tracing::error!(
             %topic, partition, file, first_offset, last_offset, reason,

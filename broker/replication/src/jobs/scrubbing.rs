@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use odradek_log::{ReadError, SegmentVerification, VerificationStep};
 use odradek_model::{MonotonicTime, Offset, TopicIdPartition};
-use odradek_partition::Partition;
+use odradek_partition::{MaintenanceJob, Partition};
 
 use super::port::{LocalReplicas, ReplicaHandle};
 use crate::scrubber::{ScrubPosition, ScrubProgress, ScrubStep, Scrubber, ScrubberSettings};
@@ -25,17 +25,24 @@ pub struct LogScrubber {
 }
 
 /// The result of [`LogScrubber::verify`].
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ScrubResult {
     /// The bytes that were read.
     pub bytes: u64,
     /// Whether the step has completed a segment and found it damaged. The log has recorded the damage.
     pub has_damage: bool,
+    /// Why the log could not be verified, if the step has failed.
+    pub error: Option<String>,
     progress: ScrubProgress,
 }
 
 impl ScrubResult {
-    const LOG_END: Self = Self { bytes: 0, has_damage: false, progress: ScrubProgress::LogEnd };
+    const LOG_END: Self = Self { bytes: 0, has_damage: false, error: None, progress: ScrubProgress::LogEnd };
+
+    /// Whether the log's turn in this round has ended.
+    pub fn is_log_end(&self) -> bool {
+        self.progress == ScrubProgress::LogEnd
+    }
 }
 
 impl LogScrubber {
@@ -61,6 +68,12 @@ impl LogScrubber {
         let mut damaged = Vec::new();
         for replica in broker.all_replicas() {
             let Some(offset) = replica.reader().take_suspected_offset() else { continue };
+            if let Some(Err(error)) = broker.change_log(&replica, MaintenanceJob::replace_lost_files) {
+                tracing::warn!(
+                    topic = %replica.topic(), partition = replica.key().partition, %error,
+                    "cannot replace the lost files of the log; retrying later"
+                );
+            }
             let (offsets, mut running) = (offset..broker.inspect(&replica, Partition::log_end_offset), None);
             while !is_stopping() {
                 let result = verify(broker, &replica, offsets.clone(), SUSPECT_STEP_BYTES, &mut running);
@@ -112,6 +125,7 @@ fn verify<B: LocalReplicas>(
                 topic = %replica.topic(), partition = replica.key().partition, %error,
                 "cannot verify the log; the next round of the scrubber retries"
             );
+            return ScrubResult { error: Some(error.to_string()), ..ScrubResult::LOG_END };
         }
         ScrubResult::LOG_END
     })
@@ -137,12 +151,12 @@ fn try_verify<B: LocalReplicas>(
         // Retention or compaction has deleted or rewritten the segment. To start again could take for ever: a busy log loses
         // its oldest segment faster than the scrubber reads it.
         Err(ReadError::Outdated) => {
-            Ok(ScrubResult { bytes: 0, has_damage: false, progress: ScrubProgress::Segment(verification.end_offset()) })
+            Ok(ScrubResult { progress: ScrubProgress::Segment(verification.end_offset()), ..ScrubResult::LOG_END })
         }
         Err(error) => Err(error),
         Ok(VerificationStep::Continue { bytes }) => {
             *running = Some(verification);
-            Ok(ScrubResult { bytes, has_damage: false, progress: ScrubProgress::Partial })
+            Ok(ScrubResult { bytes, has_damage: false, error: None, progress: ScrubProgress::Partial })
         }
         Ok(VerificationStep::Done(verified)) => {
             if !verified.wrong_files.is_empty()
@@ -154,7 +168,7 @@ fn try_verify<B: LocalReplicas>(
                 );
             }
             let progress = ScrubProgress::Segment(verified.next_offset);
-            Ok(ScrubResult { bytes: verified.bytes, has_damage: !verified.damage.is_empty(), progress })
+            Ok(ScrubResult { bytes: verified.bytes, has_damage: !verified.damage.is_empty(), error: None, progress })
         }
     }
 }

@@ -4,7 +4,9 @@
 use odradek_metadata::records::{PartitionRecord, RegisterBrokerRecord, TopicRecord};
 use odradek_metadata::{Record, apply};
 
-use super::RepairOutcome::{Failed, NoMoreDamage, Progress, SourceDiffers, SourceLacks, Verified};
+use super::RepairOutcome::{
+    Failed, NoMoreDamage, Progress, SourceDamaged, SourceDiffers, SourceLacks, SourceUnusable, Verified,
+};
 use super::*;
 
 const NEEDS_BATCH: RepairOutcome = RepairOutcome::NeedsBatch { offset: 40, segment_end: 50 };
@@ -61,6 +63,8 @@ impl Test {
                 partition,
                 condition,
                 damaged_ranges: 1,
+                log_start: 0,
+                first_damaged: 40,
                 high_watermark,
                 committed_epoch: *committed_epoch,
                 last_fetch_epoch: 0,
@@ -152,6 +156,7 @@ fn a_log_is_replaced_only_after_the_leader_is_verified_and_in_a_new_epoch() {
     assert_eq!((test.next(), test.exclusion()), (RepairStep::Wait, (true, -1)));
     test.mark_lost();
     assert_eq!(test.next(), RepairStep::Wait, "the leader still knows the old log end");
+    assert_eq!(test.exclusion(), (false, 0), "only a return to the ISR leads to a new epoch");
     test.partition.leader_epoch = 1;
     test.run(&[(RepairStep::ReplaceLog, Progress)]);
 
@@ -163,12 +168,14 @@ fn a_log_is_replaced_only_after_the_leader_is_verified_and_in_a_new_epoch() {
 }
 
 #[test]
-fn a_replica_rejoins_with_its_damage_only_if_all_others_have_answered_that_they_lack_the_records() {
-    let mut test = Test::new(2, &[2]);
+fn a_replica_rejoins_with_its_damage_only_if_all_members_of_the_isr_lack_the_records() {
+    let mut test = Test::new(2, &[2, 3]);
     for (answer, state, max_fetch_epoch) in [
         (Failed, RepairState::Waiting, -1),
         (SourceLacks, RepairState::NoIntactCopy, LeaderEpoch::MAX),
         (Failed, RepairState::NoIntactCopy, LeaderEpoch::MAX),
+        (SourceDiffers, RepairState::Waiting, -1),
+        (SourceUnusable, RepairState::Waiting, LeaderEpoch::MAX),
     ] {
         test.patch_in_vain([SourceLacks, answer]);
         test.run(&[(verify(0), SourceLacks)]);
@@ -203,4 +210,36 @@ fn the_bucket_supplies_what_no_replica_has_and_its_failure_proves_nothing() {
     test.tiered_end = 40;
     test.patch_in_vain([SourceLacks, SourceLacks]);
     assert_eq!(test.repair.state(), RepairState::NoIntactCopy, "the batch was not uploaded");
+}
+
+#[test]
+fn a_replica_outside_the_isr_keeps_no_damaged_replica_out_and_causes_no_alarm() {
+    let third = BrokerId(3);
+    for (answer, obstacle) in
+        [(Failed, RepairObstacle::Unreachable(third)), (SourceDiffers, RepairObstacle::IntactFollower(third))]
+    {
+        let mut test = Test::new(2, &[2]);
+        test.patch_in_vain([SourceDamaged { until: 45 }, answer]);
+        test.run(&[(verify(0), SourceDamaged { until: 1 })]);
+        assert_eq!((test.repair.obstacle(), test.exclusion().1), (Some(obstacle), LeaderEpoch::MAX));
+    }
+}
+
+#[test]
+fn only_offsets_that_stay_damaged_on_all_replicas_count_as_lost() {
+    let mut test = Test::new(1, &[1]);
+    for lost in [None, Some(40..42)] {
+        test.patch_in_vain([SourceDamaged { until: 42 }, SourceDamaged { until: 48 }]);
+        assert_eq!(test.repair.lost_offsets(), lost);
+        test.now.0 += LOSS_CONFIRMATION_MS;
+    }
+}
+
+#[test]
+fn a_directory_that_cannot_be_written_is_replaced_unless_only_space_is_lacking() {
+    for (is_shortage, next) in [(true, RepairStep::Wait), (false, verify(0))] {
+        let mut test = Test::new(2, &[2, 3]);
+        test.run(&[(RepairStep::Rewrite { from: 0 }, RepairOutcome::VolumeFailed { is_shortage })]);
+        assert_eq!(test.next(), next);
+    }
 }

@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use odradek_peers::controller::ControllerStatus;
 use odradek_platform::health::Phase;
-use odradek_replication_tasks::RepairState;
 use odradek_replication_tasks::metrics::{LogCleanerMetrics, ReplicaMetrics};
+use odradek_replication_tasks::{RepairState, ReplicaTask};
 
 use super::measurements::Measurements;
 use super::text::Exposition;
@@ -178,6 +178,11 @@ fn write_repairs(text: &mut Exposition, sources: &MetricSources) {
         text.gauge("odradek_damaged_replicas", "Replicas with a damaged log, by the state of their repair");
     for state in RepairState::ALL {
         family.series(&[("state", state.name())], damaged.iter().filter(|replica| replica.state == state).count());
+    }
+    let stalls = sources.replica_manager.stalls();
+    let mut family = text.gauge("odradek_stalled_tasks", "Background tasks of replicas that make no progress");
+    for task in ReplicaTask::ALL {
+        family.series(&[("task", task.name())], stalls.iter().filter(|stall| stall.task == task).count());
     }
     text.counter("odradek_replica_repairs_total", "Damaged replicas that have become intact again")
         .value(metrics.repairs.get());

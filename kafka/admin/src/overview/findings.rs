@@ -18,6 +18,8 @@ pub struct Findings {
     pub refusing_truncation: AffectedReplicas,
     /// Directories that the broker keeps without using them, for example because their topics are unknown.
     pub set_aside: SetAsideDirectories,
+    /// Background tasks of replicas, such as replication or retention, that make no progress.
+    pub stalled: AffectedReplicas,
 }
 
 /// The replicas with one kind of finding.
@@ -70,6 +72,7 @@ impl Findings {
             unrepaired: AffectedReplicas::new(&reported.unrepaired),
             refusing_truncation: AffectedReplicas::new(&reported.refusing_truncation),
             set_aside: SetAsideDirectories { count, bytes: reported.set_aside_bytes, largest },
+            stalled: AffectedReplicas::new(&reported.stalled),
         }
     }
 

@@ -86,6 +86,8 @@ pub enum ProblemKind {
     BrokerUnreachable,
     /// Replicas are damaged, and are being repaired from other replicas.
     ReplicaDamaged,
+    /// Background tasks of replicas, such as replication or retention, make no progress.
+    TaskStalled,
     /// Partitions have replicas that are not in sync.
     UnderReplicated,
     /// Brokers cannot use their object store.
@@ -271,15 +273,16 @@ impl Affected {
         };
         let reports_damage = |broker: &&Broker| live.contains(&broker.id) && broker.volumes.iter().any(is_damaged);
         let damaged: Vec<i32> = brokers.iter().filter(reports_damage).map(|broker| broker.id).collect();
-        let refuses = |volume: &Volume| {
-            let mut refusing = volume.findings.refusing_truncation.first.iter();
-            refusing.any(|replica| examples.iter().any(|one| replica.is_of(&one.topic, one.partition)))
+        let is_listed = |list: fn(&Findings) -> &AffectedReplicas| {
+            let mut listed =
+                brokers.iter().flat_map(|broker| &broker.volumes).flat_map(|volume| &list(&volume.findings).first);
+            listed.any(|replica| examples.iter().any(|one| replica.is_of(&one.topic, one.partition)))
         };
         let step = if !down.is_empty() {
             format!("Start {}.", broker_names(&down))
         } else if !damaged.is_empty() {
             format!("Look for errors of the volume in the log of {}.", broker_names(&damaged))
-        } else if brokers.iter().flat_map(|broker| &broker.volumes).any(refuses) {
+        } else if is_listed(|findings| &findings.refusing_truncation) {
             "A replica that refuses a truncation does not catch up until you decide about its records.".to_owned()
         } else if kind == ProblemKind::Offline {
             format!(
@@ -287,6 +290,8 @@ impl Affected {
                  is complete. If this lasts for minutes, the log of the active controller says what it waits for.",
                 broker_names(&live)
             )
+        } else if is_listed(|findings| &findings.stalled) {
+            "See the tasks that make no progress for the cause.".to_owned()
         } else {
             let live = broker_names(&live);
             format!(
@@ -415,9 +420,8 @@ fn finding_problems(id: i32, findings: &Findings) -> Vec<Problem> {
         ProblemKind::DamageNotRepaired,
         &findings.unrepaired,
         ["damaged replica that it cannot repair", "damaged replicas that it cannot repair"],
-        "The repair needs an intact replica and free space. Start the brokers of the other replicas; if there are \
-         none, follow \"A damaged log\" in the operating guide. Look for errors of the volume in the machine's \
-         kernel log.",
+        "Each finding says what its repair waits for. Give records up only if no replica has an intact copy, and follow \
+         \"A damaged log\" in the operating guide. Look for errors of the volume in the machine's kernel log.",
     );
     let repairing = of_replicas(
         ProblemKind::ReplicaDamaged,
@@ -425,6 +429,12 @@ fn finding_problems(id: i32, findings: &Findings) -> Vec<Problem> {
         ["damaged replica under repair", "damaged replicas under repair"],
         "The broker copies the records from other replicas by itself. Look for errors of the volume in the kernel \
          log of its machine, and replace the volume if the damage returns.",
+    );
+    let stalled = of_replicas(
+        ProblemKind::TaskStalled,
+        &findings.stalled,
+        ["task that makes no progress", "tasks that make no progress"],
+        "Remove the cause that each finding names. The broker retries by itself.",
     );
     let directories = &findings.set_aside;
     let set_aside = counted(directories.count, "directory", "directories").map(|count| {
@@ -439,7 +449,7 @@ fn finding_problems(id: i32, findings: &Findings) -> Vec<Problem> {
             ..Problem::of_broker(id, ProblemKind::DirectoriesSetAside, summary, next_step.to_owned())
         }
     });
-    [refusing, unrepaired, repairing, set_aside].into_iter().flatten().collect()
+    [refusing, unrepaired, repairing, stalled, set_aside].into_iter().flatten().collect()
 }
 
 /// The problems of tiered storage. All brokers share one store, so their reports are combined.

@@ -175,11 +175,14 @@ pub struct LogDirFindings {
     pub set_aside_bytes: i64,
     /// The largest of them.
     pub set_aside: Vec<SetAsideLogDir>,
+    /// Background tasks of replicas that have made no progress for a long time, each with the cause.
+    #[wire(versions = "2+", tag = 0, tagged = "2+", ignorable)]
+    pub stalled: ReplicaFindings,
 }
 
 impl LogDirFindings {
-    /// Maximum length of each list. An entry has a name of at most 255 bytes and a sentence, so all four lists together stay
-    /// below 32 KiB even if a whole volume is damaged.
+    /// Maximum length of each list. An entry has a name of at most 255 bytes and a sentence, so all five lists together stay
+    /// below 64 KiB even if a whole volume is damaged.
     pub const MAX_LISTED: usize = 10;
 }
 

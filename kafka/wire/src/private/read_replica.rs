@@ -29,7 +29,7 @@ pub struct ReadReplicaResponse {
     /// `OFFSET_OUT_OF_RANGE` if the log ends before the offset, `CORRUPT_MESSAGE` if it is damaged there, and
     /// `REPLICA_NOT_AVAILABLE` if it cannot be read now.
     pub error_code: i16,
-    /// Whether the log has known damage at any offset.
+    /// Whether the log has known damage at any offset, or the batches come from an end that recovery has cut off.
     pub is_damaged: bool,
     /// The first offset on the replica's volume. A tiered partition may have earlier records in the bucket.
     pub log_start: i64,
@@ -37,8 +37,11 @@ pub struct ReadReplicaResponse {
     pub log_end: i64,
     /// The leader epoch of the requested offset in this log; -1 if the log does not contain the offset.
     pub leader_epoch: i32,
-    /// The offset after the last batch.
+    /// The offset after the last batch. With `CORRUPT_MESSAGE`, the offset after the damage as far as that is known.
     pub next_offset: i64,
     /// Whole batches. There are none below the log start.
     pub records: Bytes,
+    /// The offset up to which this replica has compacted its log; 0 if it has not.
+    #[wire(versions = "0+", tag = 0, tagged = "0+")]
+    pub compacted_end: i64,
 }

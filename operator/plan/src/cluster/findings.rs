@@ -217,6 +217,7 @@ mod tests {
             set_aside_count: i32::MAX,
             set_aside_bytes: 3 << 30,
             set_aside: vec![SetAsideLogDir { name: long.into(), bytes: 1 }],
+            ..LogDirFindings::default()
         };
         let brokers: Vec<i32> = (0..200).collect();
         let found = next(&[], &brokers, &brokers.iter().map(|id| (*id, &all)).collect::<Vec<_>>());

@@ -1,0 +1,72 @@
+// SPDX-License-Identifier: Apache-2.0
+//! Watches the followers that are not in sync, and lists the stalled tasks of all replicas (docs/protocol/replication.md,
+//! "Stalled tasks").
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use odradek_model::Offset;
+use odradek_replication::jobs::ReplicaHandle as _;
+use odradek_replication::{ReplicaTask, Stall};
+
+use super::ReplicaManager;
+use crate::replica::Replica;
+use crate::replicas::Replicas;
+
+/// Two back-offs of a fetcher, so that a stall has a known cause.
+const MIN_STALL_TIMEOUT: Duration = Duration::from_secs(2);
+/// A person should learn of a stall within minutes, however long followers may lag.
+const MAX_STALL_TIMEOUT: Duration = Duration::from_secs(180);
+
+impl ReplicaManager {
+    /// The tasks that have made no progress for too long. Does no I/O.
+    pub fn stalls(&self) -> Vec<Stall> {
+        self.replicas.stalls.lock().stalled(self.stall_timeout().as_millis() as i64, self.replicas.clock.monotonic())
+    }
+
+    /// One minute by default, which covers a request that times out and its retry.
+    pub(super) fn stall_timeout(&self) -> Duration {
+        self.settings.time("replica.lag.time.max.ms").saturating_mul(2).clamp(MIN_STALL_TIMEOUT, MAX_STALL_TIMEOUT)
+    }
+}
+
+/// Expects progress from each follower outside the ISR, and forgets the tasks of replicas that have left this broker. It
+/// relies on the metadata and not on the fetchers, so it also finds a follower that no fetcher serves.
+pub(super) fn watch_followers(replicas: &Replicas) {
+    let (image, id) = (replicas.image(), replicas.id);
+    let lagging =
+        image.partitions_on(id).filter(|(_, _, partition)| partition.leader.is_some() && !partition.isr.contains(&id));
+    let lagging: BTreeMap<_, _> = lagging
+        .filter_map(|(key, ..)| Some((key, describe_follower(replicas, replicas.replica(key).as_deref())?)))
+        .collect();
+    let (now, mut stalls) = (replicas.clock.monotonic(), replicas.stalls.lock());
+    stalls.retain(|key, task| match task {
+        ReplicaTask::Replication => lagging.contains_key(&key),
+        _ => image.partition(key).is_some_and(|partition| partition.replicas.contains(&id)),
+    });
+    for (key, (log_end, situation)) in lagging {
+        stalls.expect(key, ReplicaTask::Replication, log_end, situation, now);
+    }
+}
+
+/// The log end of a follower, and what it waits for. `None` during a restore, which reports its own progress.
+fn describe_follower(replicas: &Replicas, replica: Option<&Replica>) -> Option<(Offset, &'static str)> {
+    let Some(replica) = replica else { return Some((-1, "the broker has not been able to open the log")) };
+    let is_fenced = replicas.image().broker(replicas.id).is_none_or(|broker| !broker.is_active());
+    let is_throttled = replica.settings().follower_throttled.contains(replica.index, replicas.id);
+    replica.inspect(|partition| {
+        let situation = if partition.is_offline() {
+            "the replica is offline after a failure"
+        } else if replica.fetch_epochs().excludes(partition.leader_epoch()) {
+            "the replica does not fetch until its damaged log is repaired"
+        } else if partition.is_log_taken() || partition.is_flushing() {
+            "an operation on the volume has not returned"
+        } else if is_fenced {
+            "the broker is fenced or shutting down, so its replicas cannot become in-sync"
+        } else if is_throttled {
+            "the replica is throttled (follower.replication.throttled.rate)"
+        } else {
+            "the leader has neither sent records nor added the replica to the in-sync replicas"
+        };
+        (!partition.is_restoring()).then(|| (partition.log_end_offset(), situation))
+    })
+}
