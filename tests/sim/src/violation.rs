@@ -94,6 +94,10 @@ pub enum ViolationKind {
     PartitionLeaderless,
     /// After the faults, a replica is not in sync, or a reassignment is not complete.
     ReplicaNotInSync,
+    /// A follower makes no progress, and its broker does not report that.
+    SilentStall,
+    /// A broker reports a follower as stalled that is in sync.
+    FalseStall,
 
     // === records ===
     /// A record that was acknowledged or read is gone, or another record has its offset.

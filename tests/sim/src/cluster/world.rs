@@ -15,6 +15,7 @@ mod last_known_isr;
 mod metadata_lag;
 mod queue;
 mod removals;
+mod stall_reports;
 mod stalls;
 mod tiered;
 
@@ -113,6 +114,7 @@ pub(super) struct World {
     pub(super) metadata_lag: metadata_lag::MetadataLag,
     /// The partition that was stalled last, and until when.
     stall: Option<(TopicIdPartition, u64)>,
+    stall_watch: stall_reports::StallWatch,
     last_requests: coordinators::LastRequests,
     damage: Damage,
     queue: queue::QueueRun,
@@ -150,6 +152,7 @@ impl World {
             metadata_watch: MetadataWatch::default(),
             metadata_lag: metadata_lag::MetadataLag::default(),
             stall: None,
+            stall_watch: stall_reports::StallWatch::default(),
             last_requests: BTreeMap::new(),
             damage: Damage::default(),
             queue: queue::QueueRun::default(),
@@ -284,6 +287,7 @@ impl World {
 
     pub(super) fn run_until(&mut self, time: u64) {
         while let Some(event) = self.next_event(time) {
+            self.check_stall_reports();
             match event {
                 SimulationEvent::Input(id, input) => self.handle_input(id, input),
                 SimulationEvent::LeaseWritten { .. } => {}

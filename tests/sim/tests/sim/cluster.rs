@@ -19,7 +19,7 @@ use odradek_sim::ViolationKind::{
     DamageWithoutFault, DeletedRecordsReturned, EndOffsetFell, ExpiredTombstoneKept, FetchSessionDiffers,
     HangingTransaction, IncompleteReplicaEligible, InvalidIsr, LostLogElected, MarkerMissing, NeedlessUncleanElection,
     NewestRecordRemoved, OutdatedMoveApplied, PartitionLeaderless, ReplacedCoordinatorAnswered, ReplicaNotInSync,
-    ReplicasDiffer, ShorterLogElected, SlowLinksDisruptQuorum, StaleFetchAccepted, TombstoneMissing,
+    ReplicasDiffer, ShorterLogElected, SilentStall, SlowLinksDisruptQuorum, StaleFetchAccepted, TombstoneMissing,
     TransactionFailedWithoutFault, TransactionIncomplete, TransactionStuck, UncommittedRecordRead,
     UnfetchedRecordsCommitted, WrongBrokerEpochProposed, WrongBrokersFenced, WrongTransactionalOffset,
 };
@@ -278,6 +278,16 @@ fn every_planted_bug_about_fetch_sessions_is_found() {
         (Planted::Replication(ReplicationBug::OnlyUrgentChangesListed), Emphasis::Calm, &[ReplicaNotInSync]),
         (Planted::Replication(ReplicationBug::IdleFetchesNotCounted), Emphasis::Elections, &[CaughtUpFollowerRemoved]),
     ]);
+}
+
+#[test]
+#[ignore = "minutes: make sim-mistakes"]
+fn every_planted_bug_about_stalls_is_found() {
+    find_planted_bugs(&[(
+        Planted::Replication(ReplicationBug::RetryCountsAsProgress),
+        Emphasis::Disks,
+        &[SilentStall],
+    )]);
 }
 
 #[test]

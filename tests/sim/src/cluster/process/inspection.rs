@@ -1,8 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
 //! Shows the state and the steps of a simulated broker to the checkers and to the faults.
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use odradek_coordinator::journal_partition;
+use odradek_metadata::Image;
 use odradek_model::{LeaderEpoch, Offset, ProducerId, TRANSACTIONS_TOPIC, Timestamp, TopicIdPartition, TopicSettings};
 use odradek_partition::{FollowerFetchOutcome, Isolation, Partition, PartitionEffect};
 use odradek_platform::clock::Clock as _;
@@ -11,8 +13,8 @@ use odradek_platform::simulation::Simulator as _;
 use odradek_quorum::quorum::{MemberStatus, VoterSets};
 use odradek_records::Batches;
 use odradek_replication::jobs::CompactionProgress;
-use odradek_replication_tasks::TieredFacts;
 use odradek_replication_tasks::events::ReplicaEvent;
+use odradek_replication_tasks::{Stall, TieredFacts};
 use odradek_share_state::{ShareKey, Writer};
 use odradek_tiering_tasks::BackupStatus;
 
@@ -155,6 +157,11 @@ impl Process {
     /// The log end offset and the high watermark of a replica.
     pub(in crate::cluster) fn ends(&self, key: TopicIdPartition) -> Option<(Offset, Offset)> {
         self.inspect(key, |partition| (partition.log_end_offset(), partition.high_watermark()))
+    }
+
+    /// The metadata that the replicas have applied, and the stalled tasks that `odradek health` would show.
+    pub(in crate::cluster) fn stalls(&self) -> (Arc<Image>, Vec<Stall>) {
+        (self.broker.image(), self.broker.replica_manager.stalls())
     }
 
     pub(in crate::cluster) fn log_start(&self, key: TopicIdPartition) -> Option<Offset> {
