@@ -139,10 +139,13 @@ def volume_sweep(brokers, bucket, minutes):
 STORAGE = [
     *target("check-volumes", {
         "one-broker": volume_sweep(1, "false", 5),
-        "three-brokers": volume_sweep(3, "false", 12),
+        "three-brokers": volume_sweep(3, "false", 18),
         "one-broker-with-bucket": volume_sweep(1, "true", 5),
         "three-brokers-with-bucket": volume_sweep(3, "true", 12),
-        "others": part(f"make check-volumes ARGS='volumes:: {skip('::backups::', 'every_file_with_every_damage')}'", 3),
+        "running-brokers": part("ODRADEK_VOLUMES_SEED={seed} make check-volumes ARGS=running_brokers", 12, seeds=Seeds(2)),
+        "others": part(
+            f"make check-volumes ARGS='volumes:: {skip('::backups::', 'every_file_with_every_damage', 'running_brokers')}'", 3
+        ),
     }, setup="make setup-base", build=debug_build("clients")),
     *target("check-backups", {
         "sweep": part("ODRADEK_VOLUMES_SEED={seed} make check-backups ARGS=every_region", 15, seeds=Seeds(2)),

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The damage sweep: real brokers start on damaged or restored data directories, and everything that they had
+//! The damage sweep: the data directories of stopped and running brokers are damaged or restored, and everything that they had
 //! acknowledged is read back. `docs/design/testing-storage.md` describes the allowed outcomes and the variables.
 
 mod audit;
@@ -50,6 +50,16 @@ const TIERED_FAULTS: [&str; 2] = [
      trimmed.isr1-0/leader-epoch-checkpoint:Delete",
 ];
 
+/// Damage of running brokers and of several replicas, with which earlier versions did not cope.
+const ATTENDED_FAULTS: [&str; 3] = [
+    // A deleted directory was never repaired. Two damaged replicas took turns as leader, and called intact records lost.
+    "brokers=3 stop=kill start=running victims=2 places=different plain.isr2-0/:Delete compacted.isr2-0/first.log:ZeroEnd",
+    // A lost first segment stopped retention, and nothing said why a follower could not catch up.
+    "brokers=3 stop=kill victims=3 places=same plain.isr1-0/first.log:Delete plain.isr2-0/middle.log:Delete",
+    // Each replica cut its log at its own damage, although every record had an intact copy.
+    "brokers=3 stop=kill victims=3 places=different plain.isr2-0/last.log:FlipBit transactional.isr2-0/last.log:FlipBit",
+];
+
 fn run_cases(cases: Vec<Case>) -> Result<()> {
     let needed = cases.iter().map(|case| (case.brokers, case.has_bucket, case.stop)).collect();
     in_directory(|directory| Sweep::prepare(directory, &needed)?.run(cases))
@@ -57,7 +67,7 @@ fn run_cases(cases: Vec<Case>) -> Result<()> {
 
 #[test]
 fn damage_that_once_lost_records_is_repaired_or_reported() -> Result<()> {
-    run_cases(KNOWN_FAULTS.iter().map(|case| case.parse()).collect::<Result<_>>()?)
+    run_cases(ATTENDED_FAULTS.iter().chain(&KNOWN_FAULTS).map(|case| case.parse()).collect::<Result<_>>()?)
 }
 
 #[test]
@@ -81,6 +91,19 @@ fn every_file_with_every_damage_is_repaired_or_reported() -> Result<()> {
     in_directory(|directory| {
         let sweep = Sweep::prepare(directory, &needed)?;
         let cases = clusters.iter().map(|&(brokers, has_bucket)| sweep.plan(brokers, has_bucket, seed, &filter));
+        sweep.run(cases.collect::<Result<Vec<_>>>()?.concat())
+    })
+}
+
+#[test]
+#[ignore = "takes about ten minutes; run by `make check-volumes`"]
+fn running_brokers_and_several_replicas_survive_damage() -> Result<()> {
+    let sizes = variable("BROKERS")?.map_or(vec![1, 3], |brokers| vec![brokers]);
+    let (seed, filter) = (variable("SEED")?.unwrap_or(1), variable::<String>("KIND")?.unwrap_or_default());
+    let needed = sizes.iter().flat_map(|brokers| Stop::ALL.map(|stop| (*brokers, false, stop))).collect();
+    in_directory(|directory| {
+        let sweep = Sweep::prepare(directory, &needed)?;
+        let cases = sizes.iter().map(|brokers| sweep.plan_attended(*brokers, seed, &filter));
         sweep.run(cases.collect::<Result<Vec<_>>>()?.concat())
     })
 }

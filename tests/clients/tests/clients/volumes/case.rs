@@ -31,6 +31,33 @@ pub(super) enum Start {
     Last,
     /// The other brokers have kept running, and have accepted more records.
     Alone,
+    /// No broker stops: the files are damaged while they are in use.
+    Running,
+}
+
+/// What the clients do while the files of running brokers are damaged.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Load {
+    /// They keep writing.
+    Busy,
+    /// They have just written, so the active segments are open and not fsynced.
+    Quiet,
+    /// They have written so long ago that the brokers have closed these files.
+    Idle,
+}
+
+/// Where the replicas of a partition are damaged.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Places {
+    /// Only one broker is damaged while it is down, and the sweep gives no records up.
+    Single,
+    Same,
+    /// If possible, so that each batch keeps an intact copy.
+    Different,
+}
+
+impl Load {
+    pub(super) const ALL: [Self; 3] = [Self::Busy, Self::Quiet, Self::Idle];
 }
 
 impl Stop {
@@ -42,10 +69,11 @@ impl Reboot {
 }
 
 impl Start {
+    /// All orders in which a stopped broker can start.
     pub(super) const ALL: [Self; 4] = [Self::First, Self::Together, Self::Last, Self::Alone];
 }
 
-/// One start of a broker with a damaged volume.
+/// One run of a cluster with damaged volumes.
 #[derive(Clone, Debug)]
 pub(super) struct Case {
     pub(super) brokers: usize,
@@ -55,7 +83,11 @@ pub(super) struct Case {
     pub(super) reboot: Reboot,
     /// The damaged broker. Broker 0 is the last leader, and the last one to stop.
     pub(super) victim: i32,
+    /// The number of damaged brokers: the victim, and those with the next ids.
+    pub(super) victims: usize,
+    pub(super) places: Places,
     pub(super) start: Start,
+    pub(super) load: Load,
     pub(super) has_scrubber: bool,
     /// Chooses among the files of a target, and the position of the damage.
     pub(super) seed: u64,
@@ -63,11 +95,38 @@ pub(super) struct Case {
     pub(super) damages: Vec<(String, Damage)>,
 }
 
+impl Case {
+    pub(super) fn victim_ids(&self) -> Vec<i32> {
+        (self.victim..).take(self.victims).map(|id| id % self.brokers as i32).collect()
+    }
+
+    /// Whether the sweep plays an administrator who gives up the records of which no copy is left.
+    pub(super) fn is_attended(&self) -> bool {
+        self.start == Start::Running || self.places != Places::Single
+    }
+}
+
 impl Display for Case {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { brokers, has_bucket, stop, reboot, victim, start, has_scrubber, seed, damages } = self;
+        let Self {
+            brokers,
+            has_bucket,
+            stop,
+            reboot,
+            victim,
+            victims,
+            places,
+            start,
+            load,
+            has_scrubber,
+            seed,
+            damages,
+        } = self;
         let choices = format!("stop={stop:?} reboot={reboot:?} victim={victim} start={start:?}").to_lowercase();
         write!(formatter, "brokers={brokers} bucket={has_bucket} {choices} scrubber={has_scrubber} seed={seed}")?;
+        if self.is_attended() {
+            formatter.write_str(&format!(" victims={victims} places={places:?} load={load:?}").to_lowercase())?;
+        }
         damages.iter().try_for_each(|(target, damage)| write!(formatter, " {target}:{damage:?}"))
     }
 }
@@ -83,6 +142,9 @@ impl FromStr for Case {
             stop: Stop::Clean,
             reboot: Reboot::None,
             victim: 0,
+            victims: 1,
+            places: Places::Single,
+            load: Load::Quiet,
             start: Start::Together,
             has_scrubber: true,
             seed: 0,
@@ -95,6 +157,12 @@ impl FromStr for Case {
                 (Some(("stop", value)), _) => case.stop = named(&Stop::ALL, value)?,
                 (Some(("reboot", value)), _) => case.reboot = named(&Reboot::ALL, value)?,
                 (Some(("victim", value)), _) => case.victim = value.parse()?,
+                (Some(("victims", value)), _) => case.victims = value.parse()?,
+                (Some(("places", value)), _) => {
+                    case.places = named(&[Places::Single, Places::Same, Places::Different], value)?
+                }
+                (Some(("load", value)), _) => case.load = named(&Load::ALL, value)?,
+                (Some(("start", "running")), _) => case.start = Start::Running,
                 (Some(("start", value)), _) => case.start = named(&Start::ALL, value)?,
                 (Some(("scrubber", value)), _) => case.has_scrubber = value.parse()?,
                 (Some(("seed", value)), _) => case.seed = value.parse()?,

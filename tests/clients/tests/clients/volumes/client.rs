@@ -34,6 +34,7 @@ enum To<'a> {
 #[derive(Debug)]
 pub(super) struct Placement {
     pub(super) leader: i32,
+    pub(super) leader_epoch: i32,
     pub(super) isr: Vec<i32>,
 }
 
@@ -128,7 +129,7 @@ impl Client {
 
     /// The topics in the metadata of a broker.
     pub(super) fn topics(&mut self, broker: i32) -> Result<BTreeMap<String, Placement>> {
-        let response = self.call(To::Broker(broker), (3, 4), &FrameWriter::default().int32(-1).int8(0))?;
+        let response = self.call(To::Broker(broker), (3, 7), &FrameWriter::default().int32(-1).int8(0))?;
         let mut fields = FrameReader(&response);
         let _throttle_time = fields.int32()?;
         fields.array(|broker| Ok((broker.int32()?, broker.string()?, broker.int32()?, broker.string()?)))?;
@@ -137,8 +138,10 @@ impl Client {
             let (_error, name, _is_internal) = (topic.int16()?, topic.string()?, topic.take(1)?);
             let mut partitions = topic.array(|partition| {
                 let (_error, _index, leader) = (partition.int16()?, partition.int32()?, partition.int32()?);
+                let leader_epoch = partition.int32()?;
                 let (_replicas, isr) = (partition.array(FrameReader::int32)?, partition.array(FrameReader::int32)?);
-                Ok(Placement { leader, isr })
+                let _offline = partition.array(FrameReader::int32)?;
+                Ok(Placement { leader, leader_epoch, isr })
             })?;
             Ok((name.to_owned(), partitions.pop().with_context(|| format!("{name} has no partition"))?))
         })?;
@@ -189,6 +192,18 @@ impl Client {
         let (_, error, message) = (fields.take(8)?, fields.int16()?, fields.string()?);
         ensure!(error == 0, "IncrementalAlterConfigs: error code {error}: {message}");
         Ok(())
+    }
+
+    /// Begins to move the partition to these brokers.
+    pub(super) fn reassign(&mut self, topic: &str, replicas: &[i32]) -> Result<()> {
+        let body = FrameWriter::default().int32(REQUEST_TIMEOUT_MS).compact_topic(topic).compact_length(1).int32(0);
+        let body = replicas.iter().copied().fold(body.compact_length(replicas.len()), FrameWriter::int32);
+        let response = self.call_flexible(To::Any, (45, 0), &body.no_tags().no_tags())?;
+        let mut fields = FrameReader(&response);
+        fields.no_error("AlterPartitionReassignments")?;
+        let (_message, _topics, _name) = (fields.compact_bytes()?, fields.compact_length()?, fields.compact_bytes()?);
+        let (_partitions, _index) = (fields.compact_length()?, fields.int32()?);
+        fields.no_error("AlterPartitionReassignments")
     }
 
     pub(super) fn delete_records(&mut self, topic: &str, before: i64) -> Result<()> {

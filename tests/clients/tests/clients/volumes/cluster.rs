@@ -124,6 +124,14 @@ impl Cluster {
         })
     }
 
+    /// Changes a setting of all brokers from their next start on.
+    pub(super) fn set(&self, name: &str, value: u64) -> Result<()> {
+        self.brokers
+            .ids()
+            .into_iter()
+            .try_for_each(|id| self.brokers.change_config(id, |config| config["config"][name] = json!(value)))
+    }
+
     pub(super) fn start_all(&mut self) -> Result<()> {
         self.brokers.ids().into_iter().try_for_each(|id| self.brokers.start(id))?;
         self.brokers.wait_until_ready()

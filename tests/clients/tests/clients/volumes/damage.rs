@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! What can happen to a file or a directory of a stopped broker, or to an object in its bucket.
+//! What can happen to a file or a directory of a broker, or to an object in its bucket.
 
 use super::files::{copy_tree, list_tree, topic_of};
 use super::wire::valid_batches;

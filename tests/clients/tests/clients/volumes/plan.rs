@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 //! Chooses the cases of a whole sweep: each kind of file with each damage, under circumstances that a seed samples.
 
-use super::case::{Case, Reboot, Start, Stop};
+use super::case::{Case, Load, Places, Reboot, Start, Stop};
 use super::damage::Damage;
 use super::files::{WHOLE_DIRECTORY, is_object, kind_of, targets, topic_of};
 use super::fixture::Fixture;
@@ -70,6 +70,66 @@ pub(super) fn cases(brokers: usize, fixtures: &[(Stop, &Fixture)], seed: u64, fi
     Ok(cases.into_iter().map(|case| Case { has_bucket, ..case }).collect())
 }
 
+/// The cases that damage running brokers or several replicas. Each combination of circumstances gets two cases, in each of which
+/// every partition has a damage of its own.
+pub(super) fn attended_cases(
+    brokers: usize,
+    fixtures: &[(Stop, &Fixture)],
+    seed: u64,
+    filter: &str,
+) -> Result<Vec<Case>> {
+    let (mut random, mut cases) = (Random::new(seed ^ brokers as u64), Vec::new());
+    let several = (2..=brokers).flat_map(|victims| [(victims, Places::Same), (victims, Places::Different)]);
+    for (victims, places) in several.chain([(1, Places::Same)]) {
+        for (start, load) in
+            Load::ALL.map(|load| (Start::Running, load)).into_iter().chain([(Start::Together, Load::Quiet)])
+        {
+            for (stop, fixture) in fixtures {
+                let (victim, seed) = (random.between(0, brokers as u64) as i32, random.between(0, 1_000_000));
+                let mut case = Case { brokers, stop: *stop, victim, victims, places, start, load, seed, .."".parse()? };
+                let (volume, mut by_topic) = (fixture.volume(victim), BTreeMap::<String, Vec<_>>::new());
+                for (target, paths) in targets(&volume.data)? {
+                    let Some(topic) = topic_of(&target) else { continue };
+                    for damage in Damage::ALL.into_iter().filter(|damage| damage.changes(&volume, &paths[0])) {
+                        let is_wanted =
+                            filter.split(',').any(|part| format!("{}:{damage:?}", kind_of(&target)).contains(part));
+                        let count = if is_wanted { weight(&case, &target, damage) } else { 0 };
+                        by_topic.entry(topic.to_owned()).or_default().extend(vec![(target.clone(), damage); count]);
+                    }
+                }
+                let choices = by_topic.values().filter(|choices| !choices.is_empty());
+                case.damages =
+                    choices.map(|choices| choices[random.between(0, choices.len() as u64) as usize].clone()).collect();
+                cases.extend((!case.damages.is_empty()).then_some(case));
+            }
+        }
+    }
+    Ok(cases)
+}
+
+/// How likely an attended case is to get this damage, relative to the other damages of the partition.
+fn weight(case: &Case, target: &str, damage: Damage) -> usize {
+    let file = target.rsplit('/').next().unwrap_or_default();
+    let is_copy = matches!(damage, Damage::Backup | Damage::Snapshot | Damage::PartialCopy);
+    if is_copy && (case.victims > 1 || case.brokers == 1) {
+        return 0;
+    }
+    if case.victims == case.brokers {
+        // The ledger can follow DeleteRecords on an ordinary topic, but not the loss of a coordinator's state or of a log's end.
+        let has_state = target.starts_with("__") || target.starts_with("queue");
+        let is_end = case.start != Start::Running && matches!(file, "" | "last.log");
+        if has_state || (is_end && (case.places, damage) != (Places::Different, Damage::FlipBit)) {
+            return 0;
+        }
+    }
+    match file {
+        "" => 24,
+        "last.log" => 12,
+        "first.log" | "middle.log" => 6,
+        _ => usize::from(case.victims < case.brokers),
+    }
+}
+
 /// Whether a target contains files or checkpoints of tiered partitions. The clusters without a bucket cover the other targets.
 fn concerns_tiered_logs(target: &str) -> bool {
     !target.starts_with("__")
@@ -105,6 +165,9 @@ fn sample(brokers: usize, stop: Stop, victim: i32, damage: (String, Damage), ran
         stop,
         reboot: random.pick(&[Reboot::None, Reboot::None, Reboot::Victim, Reboot::All]),
         victim,
+        victims: 1,
+        places: Places::Single,
+        load: Load::Quiet,
         // Brokers that kept running would serve a damaged object from their caches.
         start: if brokers == 1 || is_object(&damage.0) { Start::Together } else { random.pick(&Start::ALL) },
         // Without the scrubber, the start or the first read has to notice the damage.

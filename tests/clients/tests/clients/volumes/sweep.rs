@@ -78,6 +78,16 @@ impl Sweep {
         plan::cases(brokers, &Stop::ALL.map(|stop| (stop, &self.fixtures[&(brokers, has_bucket, stop)])), seed, filter)
     }
 
+    /// The cases that damage running brokers or several replicas.
+    pub(super) fn plan_attended(&self, brokers: usize, seed: u64, filter: &str) -> Result<Vec<Case>> {
+        plan::attended_cases(
+            brokers,
+            &Stop::ALL.map(|stop| (stop, &self.fixtures[&(brokers, false, stop)])),
+            seed,
+            filter,
+        )
+    }
+
     pub(super) fn run(&self, cases: Vec<Case>) -> Result<()> {
         ensure!(!cases.is_empty(), "no case is selected");
         // A case spends most of its time waiting for elections and other timers.

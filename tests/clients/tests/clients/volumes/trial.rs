@@ -1,6 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
 //! Runs one case: copies the fixture, damages a volume, starts the brokers, and decides whether the outcome is allowed.
 
+mod attended;
+mod copies;
+mod survival;
+
 use super::audit::{audit, audit_strictly};
 use super::bucket::{check_repaired, wait_for_uploads};
 use super::case::{Case, Reboot, Start, Stop};
@@ -22,7 +26,7 @@ use std::time::Duration;
 /// How long the brokers that start first are alone. There is no event to wait for, since they may be unable to serve clients.
 const HEAD_START: Duration = Duration::from_secs(3);
 
-/// An allowed outcome other than serving everything without help. All but the last one are for a single broker.
+/// An allowed outcome other than serving everything without help. The first four are for a single broker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Loss {
     /// The broker has refused to start, and has named the file.
@@ -34,8 +38,13 @@ pub(super) enum Loss {
     /// The whole directory is an older copy, and the broker serves all that the copy contains.
     OlderDirectory,
     /// The last in-sync replica of a topic with `min.insync.replicas=1` has returned with an empty volume. Nothing shows
-    /// whether it had committed records alone, so a person has to request the election. All records must survive that.
+    /// whether it had committed records alone, so a person has to request the election. The same holds if several stopped
+    /// replicas have lost the end of their logs. All records must survive the election.
     UncleanElection,
+    /// No replica had an intact copy of some records, and the sweep has given them up.
+    GivenUp,
+    /// All replicas of a compacted log were damaged, and had compacted it differently. The brokers have said so.
+    Unmergeable,
 }
 
 /// A damage that was applied.
@@ -73,6 +82,9 @@ impl<'a> Trial<'a> {
         if fixture.has_scrubber {
             cluster.set_scrubber(case.has_scrubber)?;
         }
+        if !case.has_bucket {
+            cluster.set("log.retention.check.interval.ms", 500)?;
+        }
         let mut volume = Volume { data: cluster.brokers.data_dir(case.victim), ..fixture.volume(case.victim) };
         if case.start == Start::Alone {
             volume.snapshot = directory.join("snapshot");
@@ -82,6 +94,9 @@ impl<'a> Trial<'a> {
     }
 
     pub(super) fn run(&mut self) -> Result<BTreeSet<Loss>> {
+        if self.case.is_attended() {
+            return self.run_attended();
+        }
         if self.case.start == Start::Alone {
             self.stop_victim_alone().context("before the damage")?;
         }
@@ -105,6 +120,9 @@ impl<'a> Trial<'a> {
         if self.case.has_bucket {
             wait_for_uploads(&self.cluster, &self.ledger, self.timeout)?;
             check_no_alerts(&self.cluster.brokers)?;
+        } else {
+            self.check_alarms(&copies::LostOffsets::new())?;
+            self.check_survival()?;
         }
         Ok(has_needed_election.then_some(Loss::UncleanElection).into_iter().collect())
     }
