@@ -73,7 +73,7 @@ impl LogError {
     /// Whether a file of the log is missing or has lost its content. The same call may succeed after a repair, unless the log
     /// [has failed](crate::Log::has_failed).
     pub fn is_damage(&self) -> bool {
-        matches!(self, Self::Disk(error) if is_unreadable(error))
+        matches!(self, Self::Disk(error) if is_unreadable(error)) || matches!(self, Self::Read(ReadError::Damaged(_)))
     }
 
     /// Whether a file could not be opened. That leaves the log as it was, unless the log

@@ -269,12 +269,31 @@ impl Log {
         }
         // The rest of the shortened segment counts as synced afterwards.
         let shortened = self.segments.iter().rfind(|segment| segment.base_offset < offset);
+        if let Some(segment) = shortened.filter(|_| offset < self.end) {
+            self.check_kept_headers(segment, offset)?;
+        }
         let file = shortened.filter(|_| offset < self.end).and_then(|segment| segment.active_file());
         let _pinned = file.as_ref().and_then(|file| file.handle());
         if let Some(file) = file.filter(|file| file.needs_read_back()) {
             self.shared.directory.run_sync(|| file.sync()).map_err(|error| error.0)?;
         }
         self.run_truncation(|log| log.truncate_segments(offset, now_ms))
+    }
+
+    /// Fails if known damage hides where `offset` lies in the segment. A truncation that failed halfway would take the log
+    /// offline, although it can still be repaired, and may hold the only intact copy of other records.
+    fn check_kept_headers(&self, segment: &Segment, offset: Offset) -> Result<(), ReadError> {
+        let kept = segment.base_offset.max(self.local_start().0)..offset + 1;
+        let Some(damage) = self.shared.damage.within(&kept).into_iter().next() else { return Ok(()) };
+        let scan = || -> Result<(), ScanError> {
+            let file = self.disk.open(&segment.path, OpenMode::Read)?;
+            let mut scanner = BatchScanner::headers(&*file, 0, segment.size());
+            while let Some(header) = scanner.peek()?.filter(|header| header.last_offset() < offset) {
+                scanner.skip(&header);
+            }
+            Ok(())
+        };
+        scan().map_err(|_| ReadError::Damaged(Box::new(damage)))
     }
 
     pub(super) fn run_truncation<T>(

@@ -300,3 +300,13 @@ fn compaction_goes_on_after_damage_was_given_up() {
     scrub(&mut log);
     assert!(!log.reader().is_damaged() && log.reader().read_verified(end, 700).is_ok());
 }
+
+#[test]
+fn a_truncation_behind_damage_waits_for_the_repair() {
+    let [(_, source), (disk, mut log)] = [1, 2].map(idle_replica);
+    disk.remove_file(&files(&disk, "log")[0]).expect("removed");
+    scrub(&mut log);
+    assert!(log.truncate_to(4, NOW_MS).is_err_and(|error| error.is_damage()) && !log.has_failed());
+    assert!(repair(&mut log, &source).expect("repaired"));
+    assert_eq!(log.truncate_to(4, NOW_MS).expect("truncated"), 4);
+}

@@ -65,6 +65,12 @@ pub(super) struct LogChanges {
 }
 
 impl FollowerJob {
+    /// Whether the leader has found that the logs diverge after a common beginning. A leader also answers with offset 0 if a
+    /// follower that it has counted before has to copy a compacted log again.
+    pub fn follows_divergence(&self) -> bool {
+        matches!(self.work, FollowerWork::Truncate { to: 1.., diverging_epoch: Some(_) })
+    }
+
     /// Whether the job truncates, deletes segments, opens a file or stores a leader epoch, as far as that is known before.
     pub fn may_block(&self) -> bool {
         let FollowerWork::Append { records, log_start_offset, .. } = &self.work else { return true };

@@ -247,7 +247,11 @@ impl Replica {
                 started
             }
         };
+        let diverges = matches!(&job, Ok(Some(job)) if job.follows_divergence());
         self.run_response(job).inspect_err(|error| {
+            if diverges && matches!(error, FollowError::Storage(_)) {
+                self.fetch_epochs.discount(plan.leader_epoch);
+            }
             if matches!(error, FollowError::Corrupt { .. }) {
                 self.context.replicator.report_corrupt_batch(self.key(), plan.leader, self.log_end());
             }

@@ -132,6 +132,13 @@ pub struct FetchEpochs {
 }
 
 impl FetchEpochs {
+    /// Notes that the log diverges from the leader of this epoch, and could not be truncated. That leader has then counted none
+    /// of the replica's fetches, so the log may still be replaced in this epoch.
+    pub fn discount(&self, epoch: LeaderEpoch) {
+        // A fetch of a later epoch may have been admitted meanwhile.
+        let _ = self.last.compare_exchange(epoch, epoch - 1, Ordering::Relaxed, Ordering::Relaxed);
+    }
+
     /// Whether a repair keeps the replica from fetching in this leader epoch.
     pub fn excludes(&self, epoch: LeaderEpoch) -> bool {
         self.max.load(Ordering::Relaxed) < epoch

@@ -164,7 +164,7 @@ impl RepairEntry {
                 let last_fetch_epoch = replica.fetch_epochs().last.load(Ordering::Relaxed);
                 (last_fetch_epoch, partition.is_offline(), (partition.high_watermark(), partition.committed_epoch()))
             });
-            self.last_fetch_epoch = self.last_fetch_epoch.max(last_fetch_epoch);
+            self.last_fetch_epoch = last_fetch_epoch;
             let condition = if is_offline {
                 LogCondition::Offline
             } else if replica.reader().is_damaged() {
