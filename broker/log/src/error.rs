@@ -100,7 +100,7 @@ pub enum AppendError {
     /// (UNKNOWN_PRODUCER_ID, 59).
     #[error(
         "producer {producer_id} has used sequence number {sequence} in an earlier transaction; abort this transaction and \
-         repeat it"
+         repeat it, with a new producer if this error returns"
     )]
     SequenceReused {
         /// Producer id.

@@ -16,7 +16,6 @@ pub(crate) use self::entry::{BatchMetadata, ProducerStateEntry};
 pub(crate) use self::replay::ProducerReplay;
 pub use self::unstable::UnstableTransactions;
 
-use self::entry::AfterAbort;
 use crate::aborted::AbortedTransaction;
 use crate::error::AppendError;
 use crate::planted::{Planted, PlantedBug};
@@ -53,8 +52,8 @@ pub struct ProducerDescription {
     pub transaction_start: Option<Offset>,
 }
 
-/// Producer state of one log. About 200 bytes per producer that was active within `producer.id.expiration.ms`, up to
-/// 600 if it has written to several leaders. The server limits how many producers an account adds.
+/// Producer state of one log. About 240 bytes per producer that was active within `producer.id.expiration.ms`, up to
+/// 750 if it has written to several leaders. The server limits how many producers an account adds.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct ProducerStateManager {
     /// Boxed, since a node has room for eleven values: 1.7 KB for a log with one producer.
@@ -221,7 +220,6 @@ impl ProducerStateManager {
         };
         let state = self.states.entry(header.producer_id);
         let state = state.or_insert_with(|| Box::new(ProducerStateEntry::new(header.producer_epoch)));
-        state.after_abort = if is_abort { AfterAbort::NoBatchYet } else { AfterAbort::Unchecked };
         state.set_epoch(header.producer_epoch);
         state.last_append_ms = appended_ms;
         state.coordinator_epoch = coordinator_epoch;
@@ -253,11 +251,11 @@ impl ProducerStateManager {
                 last_offset: header.last_offset(),
                 offset_delta: header.last_offset_delta,
                 timestamp: header.max_timestamp,
+                crc: (header.timestamp_type() == TimestampType::CreateTime).then_some(header.crc),
             });
         }
         if header.is_transactional() && !state.has_open_transaction() {
             state.transaction_first_offset = header.base_offset;
-            state.note_first_batch(header);
             self.open.insert(header.base_offset, header.producer_id);
             self.update_first_open();
         }

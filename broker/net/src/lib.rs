@@ -198,8 +198,8 @@ impl ConnectionContext {
         _ = self.names.library.set(library);
     }
 
-    /// Whether this client may start to read at the offset that comes with the error `UNSTABLE_OFFSET_COMMIT`.
-    pub fn uses_unstable_offsets(&self) -> bool {
+    /// Whether the client has named librdkafka as its software.
+    pub fn is_librdkafka(&self) -> bool {
         self.names.library.get() == Some(&ClientLibrary::Librdkafka)
     }
 

@@ -13,7 +13,8 @@ use parking_lot::Mutex;
 /// A partition with fewer producers is not counted, so most appends take no lock. Their state is a fifth of the 16 KiB
 /// that a broker plans for each replica.
 pub(crate) const UNCOUNTED_PRODUCERS: usize = 16;
-/// 200 bytes in the log, 100 here, and another 200 because the broker also follows the partitions of other leaders.
+/// 240 bytes in the log, 100 here, and another 240 because the broker also follows the partitions of other leaders. The sum
+/// is rounded down to a power of two, so the state can exceed its budget by an eighth.
 const BYTES_PER_PRODUCER: usize = 512;
 /// The search for expired producers visits all of them.
 const EXPIRY_INTERVAL_MS: i64 = 60_000;

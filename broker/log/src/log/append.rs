@@ -39,6 +39,9 @@ pub struct LogAppendInfo {
     pub log_append_time_ms: Option<Timestamp>,
     /// Whether the batch is a duplicate of an earlier one. Nothing was written then.
     pub duplicate: bool,
+    /// Whether this is a transactional duplicate whose checksum differs from the earlier batch's. Some clients give a retry
+    /// new timestamps, so only the caller can know whether it contains other records.
+    pub differs_from_original: bool,
     /// Log start offset.
     pub log_start_offset: Offset,
 }
@@ -161,6 +164,8 @@ impl Log {
                 last_offset: duplicate.last_offset,
                 log_append_time_ms: log_append_time.then_some(duplicate.timestamp),
                 duplicate: true,
+                differs_from_original: batch.header().is_transactional()
+                    && duplicate.crc.is_some_and(|crc| crc != batch.header().crc),
                 log_start_offset: self.local_start().0,
             });
         }
@@ -188,6 +193,7 @@ impl Log {
             last_offset: header.last_offset(),
             log_append_time_ms,
             duplicate: false,
+            differs_from_original: false,
             log_start_offset: self.local_start().0,
         })
     }

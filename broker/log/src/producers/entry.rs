@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use odradek_model::{LeaderEpoch, NO_PRODUCER_EPOCH, NO_SEQUENCE, Offset, ProducerEpoch, Timestamp, TimestampType};
+use odradek_model::{LeaderEpoch, NO_PRODUCER_EPOCH, NO_SEQUENCE, Offset, ProducerEpoch, Timestamp};
 use odradek_records::{BatchHeader, increment_sequence};
 
 /// Batches kept per producer: a client has at most 5 requests in flight.
@@ -25,10 +25,13 @@ pub(crate) struct BatchMetadata {
     pub(crate) last_offset: Offset,
     pub(crate) offset_delta: i32,
     pub(crate) timestamp: Timestamp,
+    /// The checksum that a retry has. Unknown after a snapshot, and with `LogAppendTime`, which replaces it.
+    pub(crate) crc: Option<u32>,
 }
 
 impl BatchMetadata {
-    pub(crate) const NONE: Self = Self { last_sequence: NO_SEQUENCE, last_offset: -1, offset_delta: 0, timestamp: -1 };
+    pub(crate) const NONE: Self =
+        Self { last_sequence: NO_SEQUENCE, last_offset: -1, offset_delta: 0, timestamp: -1, crc: None };
 
     pub(crate) fn first_offset(&self) -> Offset {
         self.last_offset - i64::from(self.offset_delta)
@@ -44,18 +47,6 @@ impl BatchMetadata {
     }
 }
 
-/// What is known about the first batch after an abort that has kept the epoch. That batch may be a delayed request of the
-/// aborted transaction, whose sequence number the client then gives to other records.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum AfterAbort {
-    /// The previous transaction was not aborted, or the client's checksum of the batch is unknown.
-    Unchecked,
-    NoBatchYet,
-    FirstBatch {
-        crc: u32,
-    },
-}
-
 /// Epochs, open transaction and last batches of a producer.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct ProducerStateEntry {
@@ -66,8 +57,6 @@ pub(crate) struct ProducerStateEntry {
     pub(super) last_append_ms: Timestamp,
     /// First offset of the open transaction, or -1.
     pub(super) transaction_first_offset: Offset,
-    /// Not in snapshots.
-    pub(super) after_abort: AfterAbort,
     /// Oldest first. Only the first `count` are set.
     batches: [BatchMetadata; BATCHES_KEPT],
     count: u8,
@@ -86,7 +75,6 @@ impl ProducerStateEntry {
             coordinator_epoch: -1,
             last_append_ms: -1,
             transaction_first_offset: -1,
-            after_abort: AfterAbort::Unchecked,
             batches: [BatchMetadata::NONE; BATCHES_KEPT],
             count: 0,
             leader_epoch: -1,
@@ -114,20 +102,8 @@ impl ProducerStateEntry {
         if !self.has_open_transaction() {
             return self.count > 0 && self.goes_back_to(header.base_sequence);
         }
-        let mut known = self.batches().iter().chain(self.earlier_batches());
-        known.find(|batch| batch.first_sequence() == header.base_sequence).is_some_and(|batch| {
-            let differs_from_first = matches!(self.after_abort, AfterAbort::FirstBatch { crc } if crc != header.crc);
-            batch.last_offset < self.transaction_first_offset
-                || (batch.first_offset() == self.transaction_first_offset && differs_from_first)
-        })
-    }
-
-    /// To be called for the batch that opens a transaction.
-    pub(super) fn note_first_batch(&mut self, header: &BatchHeader) {
-        // With `LogAppendTime`, the leader has replaced the checksum.
-        let is_checked =
-            self.after_abort == AfterAbort::NoBatchYet && header.timestamp_type() == TimestampType::CreateTime;
-        self.after_abort = if is_checked { AfterAbort::FirstBatch { crc: header.crc } } else { AfterAbort::Unchecked };
+        let known = self.find_batch(header.base_sequence, header.last_sequence());
+        known.is_some_and(|batch| batch.last_offset < self.transaction_first_offset)
     }
 
     /// Whether this sequence number precedes the next one.
@@ -180,7 +156,6 @@ impl ProducerStateEntry {
     pub(super) fn set_epoch(&mut self, epoch: ProducerEpoch) {
         if self.epoch != epoch {
             self.epoch = epoch;
-            self.after_abort = AfterAbort::Unchecked;
             self.forget_batches();
         }
     }

@@ -107,7 +107,7 @@ pub(crate) fn handle(
     request: OffsetFetchRequest,
 ) -> HandlerOutcome<OffsetFetchResponse> {
     let version = context.version;
-    let unstable_offset = if context.connection.uses_unstable_offsets() { LIBRDKAFKA_ASK_AGAIN } else { -1 };
+    let unstable_offset = if context.connection.is_librdkafka() { LIBRDKAFKA_ASK_AGAIN } else { -1 };
     let fetch = if version < 8 { fetch_group } else { fetch_groups };
     // Tools request all offsets of a group; consumers those of their partitions.
     let requests_all =

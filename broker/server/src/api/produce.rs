@@ -232,8 +232,8 @@ fn append(validation: Validation, client: Producer, connection: &ConnectionConte
                 SentBatch { principal: connection.principal(), topic: &topic, data },
                 batch.as_ref().ok(),
             );
-            let outcome =
-                batch.and_then(|batch| Appending::start(batch, transactional_id, version, acks, now_ms, defers));
+            let outcome = batch
+                .and_then(|batch| Appending::start(batch, connection, transactional_id, version, acks, now_ms, defers));
             let response = outcome.map_or_else(Some, |mut appending| {
                 let response = appending.first_result().map(|result| appending.respond(result));
                 if response.is_none() {
@@ -339,6 +339,8 @@ struct Appending {
     /// Size of the records.
     bytes: usize,
     version: i16,
+    /// Whether the client repeats a batch byte for byte, but may give its sequence number to other records after an abort.
+    retries_exactly: bool,
     append: PendingAppend,
     /// Set if the records are only queued so far ([`odradek_net::joined_writes`]).
     write: Option<DeferredWrite>,
@@ -357,6 +359,7 @@ impl Appending {
     /// Gives a batch its place in the log.
     fn start(
         batch: ProducedBatch,
+        connection: &ConnectionContext,
         transactional_id: Option<&Arc<str>>,
         version: i16,
         acks: Acks,
@@ -370,7 +373,9 @@ impl Appending {
             None => replica.append(batch, acks, now_ms).map(|append| (append, None)),
         };
         match appended {
-            Ok((append, write)) => Ok(Self { replica, bytes, version, append, write }),
+            Ok((append, write)) => {
+                Ok(Self { replica, bytes, version, retries_exactly: connection.is_librdkafka(), append, write })
+            }
             Err(error) => {
                 replica.metrics.failed_produce_requests.inc();
                 Err(append_failed(replica.index, version, &error.into()))
@@ -420,6 +425,11 @@ impl Appending {
                 return append_failed(replica.index, *version, &failure);
             }
         };
+        if appended.differs_from_original && self.retries_exactly {
+            replica.metrics.failed_produce_requests.inc();
+            let reason = "a delayed batch has taken this sequence number; abort the transaction and repeat it";
+            return failed(replica.index, ErrorCode::UnknownProducerId, Some(reason.to_owned()));
+        }
         if !appended.duplicate {
             replica.metrics.bytes_in.inc_by(*bytes as u64);
             replica.metrics.messages_in.inc_by((appended.last_offset - appended.base_offset + 1) as u64);
@@ -449,7 +459,7 @@ fn append_failed(index: i32, version: i16, failure: &AppendFailure) -> Partition
     };
     let mut response = failed(index, code, Some(failure.to_string()));
     if code == ErrorCode::UnknownProducerId && version >= 5 {
-        // Java's producer retries instead of aborting if this offset is missing, or is above its last acknowledged one.
+        // Java's producer aborts only if it has an acknowledged offset at or above this one, and retries otherwise.
         response.log_start_offset = 0;
     }
     if let AppendFailure::Refused(ProduceError::InvalidRecords { errors, .. }) = failure {

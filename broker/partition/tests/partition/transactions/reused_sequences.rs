@@ -10,6 +10,7 @@ use crate::harness::{NOW, Replicas};
 use crate::transactions::{PRODUCER, leading, marker, send, transactional, write};
 
 const REUSED: Result<i64, &str> = Err("reused");
+const DIFFERS: Result<i64, &str> = Err("differs");
 const RETRY: Result<i64, &str> = Err("retry");
 
 /// Writes batches together, each given by its sequence number and its values. Returns their offsets or errors.
@@ -27,6 +28,7 @@ fn produce(partition: &mut Partition, batches: &[(i32, &[&str])]) -> Vec<Result<
     let (mut outcomes, _) = partition.complete_write(job.run());
     outcomes.sort_by_key(|outcome| outcome.token.0);
     let results = outcomes.into_iter().map(|outcome| match outcome.result {
+        Ok((appended, _)) if appended.differs_from_original => DIFFERS,
         Ok((appended, _)) => Ok(appended.base_offset),
         Err(AppendError::Log(odradek_log::AppendError::SequenceReused { .. })) => REUSED,
         Err(AppendError::FirstSequenceUnconfirmed { .. }) => RETRY,
@@ -76,6 +78,6 @@ fn a_reused_sequence_number_that_arrives_before_the_leadership_is_not_overtaken(
 #[test]
 fn a_delayed_batch_of_the_aborted_transaction_does_not_replace_the_next_one() {
     let mut replicas = after_an_abort();
-    assert_eq!(produce(replicas.on(0), &[(1, &["delayed"])]), [Ok(2)]);
-    assert_eq!(produce(replicas.on(0), &[(1, &["new"]), (1, &["new", "too"])]), [REUSED, REUSED]);
+    assert_eq!(produce(replicas.on(0), &[(1, &["first"]), (2, &["delayed"])]), [Ok(2), Ok(3)]);
+    assert_eq!(produce(replicas.on(0), &[(1, &["first"]), (2, &["second"])]), [Ok(2), DIFFERS]);
 }
