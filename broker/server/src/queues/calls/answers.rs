@@ -109,6 +109,10 @@ pub(super) async fn answer(queues: &Arc<Queues>, sender: BrokerId, call: ShareCa
 /// Whether the broker that led the partition in `epoch` has lost the leadership since. It may have been fenced and have missed
 /// a change of the group's settings, so its writes must end even before a successor loads the state.
 fn is_deposed(queues: &Queues, key: TopicIdPartition, broker: BrokerId, epoch: LeaderEpoch) -> bool {
+    // This rule would hide nearly every write that the bug accepts.
+    if odradek_model::Planted::default().has(odradek_share_state::PlantedBug::OldLeaderWriteAccepted) {
+        return false;
+    }
     let image = queues.replicas.image();
     image.partition(key).is_some_and(|partition| partition.leader_epoch > epoch && partition.leader != Some(broker))
 }
