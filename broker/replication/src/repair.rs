@@ -268,7 +268,7 @@ impl Attempt {
         match refusal {
             RepairOutcome::SourceLacks => {}
             RepairOutcome::SourceDamaged { until } => {
-                self.gap = self.gap.take().map(|gap| gap.start..gap.end.min(until))
+                self.gap = self.gap.take().map(|gap| gap.start..gap.end.min(until));
             }
             RepairOutcome::SourceUnusable => (self.gap, self.unusable) = (None, Some(source)),
             RepairOutcome::SourceDiffers => (self.gap, self.intact) = (None, preferred(self.intact)),

@@ -15,7 +15,7 @@ use crate::replicas::Replicas;
 /// Two back-offs of a fetcher, so that a stall has a known cause.
 const MIN_STALL_TIMEOUT: Duration = Duration::from_secs(2);
 /// A person should learn of a stall within minutes, however long followers may lag.
-const MAX_STALL_TIMEOUT: Duration = Duration::from_secs(180);
+const MAX_STALL_TIMEOUT: Duration = Duration::from_mins(3);
 
 impl ReplicaManager {
     /// The tasks that have made no progress for too long. Does no I/O.

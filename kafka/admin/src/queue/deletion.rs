@@ -80,7 +80,7 @@ impl Deletion {
         if let Some(GroupDescription::Share(_)) = client.describe_group(&group).await? {
             match client.share_offsets(&group).await?.iter().find(|one| Some(one.topic_name.as_str()) != letters) {
                 Some(other) => {
-                    self.warnings.push(format!("Group {group} stays, because it reads topic {}.", other.topic_name))
+                    self.warnings.push(format!("Group {group} stays, because it reads topic {}.", other.topic_name));
                 }
                 None => self.groups.push(group),
             }

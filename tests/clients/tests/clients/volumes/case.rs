@@ -159,7 +159,7 @@ impl FromStr for Case {
                 (Some(("victim", value)), _) => case.victim = value.parse()?,
                 (Some(("victims", value)), _) => case.victims = value.parse()?,
                 (Some(("places", value)), _) => {
-                    case.places = named(&[Places::Single, Places::Same, Places::Different], value)?
+                    case.places = named(&[Places::Single, Places::Same, Places::Different], value)?;
                 }
                 (Some(("load", value)), _) => case.load = named(&Load::ALL, value)?,
                 (Some(("start", "running")), _) => case.start = Start::Running,
