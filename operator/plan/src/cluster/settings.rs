@@ -118,7 +118,16 @@ pub(crate) fn topic_settings(config: &BTreeMap<String, Value>) -> Result<BTreeMa
 /// As [`topic_settings`], for a group. Only the brokers check the bounds that depend on their own settings.
 pub(crate) fn group_settings(config: &BTreeMap<String, Value>) -> Result<BTreeMap<String, String>, Vec<String>> {
     normalized(config, |name, value| {
-        let value = GroupSetting::find(name).ok_or("unknown group setting")?.kind().normalize(value)?;
+        let setting = GroupSetting::find(name).ok_or("unknown group setting")?;
+        let value = setting.kind().normalize(value).map_err(|allowed| match setting.min.zip(setting.max) {
+            // The type allows more than the brokers' bounds do.
+            Some((min, max)) => {
+                let unchanged = BTreeMap::new();
+                let (min, max) = (min.value_in(&unchanged), max.value_in(&unchanged));
+                format!("must be an integer within the brokers' bounds, by default from {min} to {max}")
+            }
+            None => allowed,
+        })?;
         if name == DEAD_LETTER_TOPIC && !value.is_empty() {
             TopicName::new(&value).map_err(|error| error.to_string())?;
         }
