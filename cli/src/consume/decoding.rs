@@ -11,7 +11,7 @@ use odradek_registry_client::{Loader, Registry, TopicDecoder};
 use crate::output;
 
 /// Different reasons that are printed: half of a terminal. `--output json` has the reason of each record.
-const MAX_REASONS: usize = 10;
+pub(super) const MAX_REASONS: usize = 10;
 
 /// The default prints the stored bytes.
 #[derive(Default)]

@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 //! `odradek consume --queue`: a worker of a share group, which acknowledges a job only after it was printed.
 use std::cell::Cell;
+use std::collections::BTreeSet;
 use std::io::{self, IsTerminal as _};
 use std::ops::ControlFlow;
 use std::pin::pin;
@@ -18,7 +19,7 @@ use odradek_wire::messages::{AcknowledgeType, QueueCounts};
 use tokio::time::{Instant, timeout};
 
 use super::SCHEMA_TIMEOUT;
-use super::decoding::RecordDecoder;
+use super::decoding::{MAX_REASONS, RecordDecoder};
 use super::format::RecordFormat;
 use super::printer::Printer;
 use crate::output::{self, ClosedOutput, check_output, count};
@@ -66,6 +67,8 @@ pub(super) struct Outage {
     /// When it began, or when the last job was printed since then.
     last_progress: Instant,
     last_postponement: Instant,
+    /// The reasons that were printed. The first one often says only that the lookup is late.
+    reasons: BTreeSet<String>,
 }
 
 impl Worker {
@@ -147,7 +150,7 @@ impl Worker {
             if let Some(reason) = record.retriable_failure().or(lacks_registry.then_some("found no schema registry")) {
                 undecoded.push(job.receipt);
                 failure.get_or_insert_with(|| {
-                    format!("cannot decode the job at offset {} of {}: {reason}", record.offset, job.partition())
+                    (format!("offset {} of {}", record.offset, job.partition()), reason.to_owned())
                 });
                 return Ok(());
             }
@@ -157,7 +160,8 @@ impl Worker {
             anyhow::Ok(())
         });
         formatted.await?;
-        let Some(failure) = failure else { return Ok(texts) };
+        let Some((place, reason)) = failure else { return Ok(texts) };
+        let failure = format!("cannot decode the job at {place}: {reason}");
         if lacks_registry {
             // The command ends, which would cost the other jobs an attempt.
             undecoded = jobs.as_slice().iter().map(|job| job.receipt).collect();
@@ -168,10 +172,14 @@ impl Worker {
             "{failure}; name the registry with --registry, or use --raw to print the stored bytes"
         );
         let now = Instant::now();
-        let outage = self.outage.get_or_insert_with(|| {
-            output::note(&format!("odradek: {failure}; such jobs wait, and keep their attempts"));
-            Outage { last_progress: now, last_postponement: now }
+        let outage = self.outage.get_or_insert_with(|| Outage {
+            last_progress: now,
+            last_postponement: now,
+            reasons: BTreeSet::new(),
         });
+        if outage.reasons.len() < MAX_REASONS && outage.reasons.insert(reason) {
+            output::note(&format!("odradek: {failure}; such jobs wait, and keep their attempts"));
+        }
         outage.last_postponement = now;
         // A worker without an end outlasts any outage.
         let has_end = self.exit_at_end || self.left.is_some();

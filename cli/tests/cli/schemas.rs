@@ -4,7 +4,7 @@ use std::io::{BufRead as _, BufReader, Write as _};
 use std::net::TcpListener;
 use std::process::{Command, Stdio};
 
-use odradek_harness::{ProxyApi, RegistryApi, RegistryProcess, wait_until};
+use odradek_harness::{ProxyApi, ProxyProcess, RegistryApi, RegistryProcess, wait_until};
 use serde_json::{Value, json};
 
 use crate::http::{Console, NOTHING};
@@ -493,9 +493,30 @@ fn a_worker_that_ends_without_its_registry_costs_no_job_its_only_attempt() {
     };
     assert_has(&String::from_utf8_lossy(&worker("").wait_with_output().unwrap().stderr), "--raw");
     let mut waiting = worker(&start_gateway("503 Service Unavailable"));
-    let note = BufReader::new(waiting.stderr.take().unwrap()).lines().next().unwrap().unwrap();
+    let mut notes = BufReader::new(waiting.stderr.take().unwrap()).lines().map(Result::unwrap);
+    let note = notes.find(|note| note.contains("error 503")).unwrap();
     crate::signal(&waiting, rustix::process::Signal::INT);
     assert!(waiting.wait_with_output().unwrap().stdout.is_empty());
     assert_has(&note, "keep their attempts");
     assert_eq!(dev.ok(&words("consume t --queue t -n2")), format!("{SMALL}\n{LARGE}\n"));
+}
+
+#[test]
+fn a_caller_that_gives_up_during_a_lookup_costs_no_job_its_only_attempt() {
+    let dev = Dev::with_orders();
+    dev.ok(&words("queue create t --attempts 1"));
+    let hanging = TcpListener::bind("127.0.0.1:0").unwrap();
+    hanging.set_nonblocking(true).unwrap();
+    let url = format!("http://{}", hanging.local_addr().unwrap());
+    let proxy = ProxyProcess::start(&["-b", dev.bootstrap(), "--registry", &url]).unwrap();
+    let (mut caller, mut lookup) = (proxy.api.connect().unwrap(), None);
+    caller.write_request("POST /api/v1/queues/t/receive", br#"{"topic": "t", "waitMs": 30000}"#).unwrap();
+    wait_until("the lookup", || {
+        lookup = hanging.accept().ok();
+        lookup.is_some()
+    });
+    drop(caller);
+    let count = |state: &str| dev.json(&words("queue describe t"))["queue"][state].clone();
+    wait_until("the end of the lock", || count("locked") == 0);
+    assert_eq!(count("waiting"), 4);
 }

@@ -77,7 +77,8 @@ pub(super) async fn handle(call: Call) -> Outcome {
     let (topic, demand) = validate(&call)?;
     Permission::ReadGroup(call.param("group").to_owned()).require(&call.caller).await?;
     Permission::ReadTopic(topic.clone()).require(&call.caller).await?;
-    let _poll = call.account.try_acquire(Budget::Polls, 1)?;
+    let poll = Arc::new(call.account.try_acquire(Budget::Polls, 1)?);
+    let call = Arc::new(call);
     let queue = table::open(&call, &topic)?;
     let deadline = Instant::now() + demand.wait;
     let mut failure = None;
@@ -88,8 +89,18 @@ pub(super) async fn handle(call: Call) -> Outcome {
         if jobs.as_slice().is_empty() {
             break;
         }
-        let (mut jobs, converted) = convert(&call, &queue, &topic, jobs).await?;
-        let postponed = queue.schemas.postpone(&queue.consumer, &mut jobs, &converted.undecoded).await;
+        // The task outlives a caller that disconnects during a lookup, or the jobs would not be postponed. It keeps the
+        // permit, which limits the number of such tasks.
+        let task = tokio::spawn({
+            let (call, queue, topic, poll) = (Arc::clone(&call), Arc::clone(&queue), topic.clone(), Arc::clone(&poll));
+            async move {
+                let (mut jobs, converted) = convert(&call, &queue, &topic, jobs).await?;
+                let postponed = queue.schemas.postpone(&queue.consumer, &mut jobs, &converted.undecoded).await;
+                drop(poll);
+                Ok::<_, ApiError>((jobs, converted, postponed))
+            }
+        });
+        let (jobs, converted, postponed) = task.await.map_err(|error| ApiError::unavailable(error.to_string()))??;
         let Some(reason) = converted.failure.filter(|_| converted.count == 0) else {
             return respond(&call, jobs, converted.body, converted.count);
         };
