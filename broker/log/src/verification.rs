@@ -184,6 +184,13 @@ impl SegmentVerification {
         Ok(())
     }
 
+    /// Whether the file of a rewritten segment has grown while the log was open.
+    fn is_older_copy(&self) -> bool {
+        let size = self.segment.size();
+        self.segment.stored_seal().is_some_and(|seal| seal.is_rewritten && seal.size == size)
+            && self.file.as_ref().is_some_and(|file| file.len().is_ok_and(|len| len > size))
+    }
+
     fn finish(&mut self, bytes: u64) -> Result<VerificationStep, ReadError> {
         let (dir, base) = (&self.shared.directory.path, self.segment.base_offset);
         let whole =
@@ -193,6 +200,10 @@ impl SegmentVerification {
         } else {
             vec![whole(self.segment.path.clone(), DamageKind::Missing, "the file is missing").into()]
         };
+        if !found.is_empty() && self.is_older_copy() {
+            let reason = "the file is an older copy, and may contain records that compaction has deleted since";
+            found = vec![whole(self.segment.path.clone(), DamageKind::Outdated, reason).into()];
+        }
         let (mut wrong_files, mut indexes, mut epochs) = (Vec::new(), None, None);
         if let Some(derived) = self.derived.take().filter(|_| found.is_empty()) {
             let (wrong, rebuilt) = derived.finish(self.batches.stored_indexes());

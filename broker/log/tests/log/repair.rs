@@ -196,6 +196,30 @@ fn a_compacted_log_takes_no_batches_that_it_had_removed() {
 }
 
 #[test]
+fn a_repair_does_not_adopt_an_older_copy_that_was_restored_into_an_open_log() {
+    for was_lost in [false, true] {
+        let (_, source) = new_replica(1, compacted());
+        let (disk, mut log) = new_replica(2, compacted());
+        let path = files(&disk, "log").swap_remove(0);
+        let (older, end) = (read_file(&disk, &path), log.log_end_offset());
+        // The segments are too large to be merged now, so the older copy covers the same offsets.
+        let (settings, segments) = (LogSettings { segment_bytes: 100, ..compacted() }, files(&disk, "log"));
+        drop(log);
+        log = open(&disk, options(settings, false, end, 0)).0;
+        clean(&mut log, NOW_MS).expect("there are dirty segments");
+        assert!(files(&disk, "log") == segments && read_file(&disk, &path).len() < older.len());
+        if was_lost {
+            disk.remove_file(&path).expect("removed");
+            scrub(&mut log);
+        }
+        disk.open(&path, OpenMode::Create).and_then(|file| file.write_at(&older, 0)).expect("restored");
+        scrub(&mut log);
+        assert!(!repair(&mut log, &source).expect("no error"), "lost: {was_lost}");
+        assert!(matches!(log.reader().read(0, 700, Offset::MAX, true), Err(ReadError::Damaged(_))));
+    }
+}
+
+#[test]
 fn a_replica_that_has_diverged_is_no_source() {
     let [(_, mut source), (disk, mut log)] = [1, 2].map(|seed| new_replica(seed, small_settings()));
     put(&mut source, 3, NOW_MS, "key", Some(b"never committed"));
