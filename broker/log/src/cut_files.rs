@@ -11,7 +11,7 @@ use crate::reader::LogReader;
 use crate::scan::{BatchScanner, ScanError};
 use odradek_disk::{DiskError, DiskFile, OpenMode};
 use odradek_model::{LeaderEpoch, Offset, Timestamp};
-use odradek_records::{BatchHeader, Batches};
+use odradek_records::{BatchHeader, Batches, LENGTH_PREFIX_BYTES};
 
 impl LogReader {
     /// Reads about `max_bytes` of successive intact batches from the cut files, beginning with the batch that contains
@@ -38,7 +38,6 @@ impl LogReader {
 }
 
 /// No checksum covers a base offset, so a batch counts only if it continues its predecessor, or its successor continues it.
-/// After damage, the scan looks for such a batch byte by byte.
 fn read_batches(
     file: &dyn DiskFile,
     (first, size): (Offset, u64),
@@ -52,7 +51,7 @@ fn read_batches(
             if !found.is_empty() {
                 break;
             }
-            (position, expected) = (position + 1, None);
+            (position, expected) = (position_after_damage(file, position, size)?, None);
             continue;
         };
         if !found.is_empty() || (header.base_offset..header.next_offset()).contains(&offset) {
@@ -77,9 +76,57 @@ fn placed_header(
     let successor = unless_damaged(scanner.peek())?.flatten();
     scanner.seek(position);
     let is_placed = successor.is_some_and(|next| next.base_offset == header.next_offset())
-        || (expected == Some(header.base_offset)
-            && unless_damaged(scanner.batch(&header))?.is_some_and(|batch| batch.verify().is_ok()));
+        || (expected == Some(header.base_offset) && is_intact(scanner, &header)?);
     Ok(is_placed.then_some(header))
+}
+
+/// Where the scan continues after the unconfirmed batch at `position`; `size` if it cannot.
+///
+/// A record's value may contain valid batches. So unless the checksum confirms the length, the scan continues only where
+/// intact batches lead to the very end of the file. It tries the stored length first, and then each byte.
+fn position_after_damage(file: &dyn DiskFile, position: u64, size: u64) -> Result<u64, DiskError> {
+    let mut scanner = BatchScanner::headers(file, position, size);
+    if let Some(header) = unless_damaged(scanner.peek())?.flatten()
+        && is_intact(&mut scanner, &header)?
+    {
+        return Ok(position + header.size_bytes() as u64);
+    }
+    let mut prefix = Vec::new();
+    file.read_append(&mut prefix, LENGTH_PREFIX_BYTES, position)?;
+    let length = prefix.last_chunk::<4>().map_or(0, |length| u32::from_be_bytes(*length));
+    let stored_end = position + LENGTH_PREFIX_BYTES as u64 + u64::from(length);
+    if end_of_intact_batches(&mut scanner, stored_end)? == size {
+        return Ok(stored_end);
+    }
+    let mut start = position + 1;
+    while start < size {
+        let end = end_of_intact_batches(&mut scanner, start)?;
+        if end == size {
+            return Ok(start);
+        }
+        start = end + 1;
+    }
+    Ok(size)
+}
+
+/// Passes over the intact batches from `position` on, as long as higher offsets or the end of the file follow each of them.
+fn end_of_intact_batches(scanner: &mut BatchScanner<'_>, mut position: u64) -> Result<u64, DiskError> {
+    loop {
+        scanner.seek(position);
+        let Some(header) = unless_damaged(scanner.peek())?.flatten() else { return Ok(position) };
+        scanner.skip(&header);
+        let successor = unless_damaged(scanner.peek())?;
+        let is_ordered = successor.is_some_and(|next| next.is_none_or(|next| next.base_offset >= header.next_offset()));
+        scanner.seek(position);
+        if !(is_ordered && is_intact(scanner, &header)?) {
+            return Ok(position);
+        }
+        position += header.size_bytes() as u64;
+    }
+}
+
+fn is_intact(scanner: &mut BatchScanner<'_>, header: &BatchHeader) -> Result<bool, DiskError> {
+    Ok(unless_damaged(scanner.batch(header))?.is_some_and(|batch| batch.verify().is_ok()))
 }
 
 fn unless_damaged<T>(scanned: Result<T, ScanError>) -> Result<Option<T>, DiskError> {

@@ -294,7 +294,13 @@ fn a_hole_in_a_compacted_segment_is_filled_only_with_the_batches_that_it_had() {
 
 #[test]
 fn a_cut_file_supplies_its_intact_batches_and_never_a_wrong_one() {
-    let (disk, log) = idle_replica(1);
+    // Each value contains five valid batches, with the same offsets as the real ones.
+    let (inner_disk, inner) = idle_replica(1);
+    let (value, disk) = (content(&inner_disk, &inner).0, new_disk(2));
+    let mut log = open(&disk, options(LogSettings::default(), false, 0, 0)).0;
+    for _ in 0..5 {
+        log.append(batch(NOW_MS, &value), 0, NOW_MS).expect("appended");
+    }
     let (bytes, cut) = (content(&disk, &log).0, Path::new(DIR).join("00000000000000000000.log.cut"));
     disk.rename(&files(&disk, "log")[0], &cut).expect("renamed");
     let size = bytes.len() / 5;
