@@ -35,6 +35,22 @@ impl LogReader {
         }
         Ok(Vec::new())
     }
+
+    /// Renames the cut files, so that no later repair reads them. To be called once the replica is in sync again, since other
+    /// records may have got their offsets by then. Blocks.
+    ///
+    /// # Errors
+    /// Fails if the directory cannot be read or changed.
+    pub fn retire_cut_files(&self) -> Result<(), DiskError> {
+        let (disk, dir) = (self.shared.disk(), &self.shared.directory.path);
+        for entry in disk.list(dir)? {
+            if entry.name.ends_with(CUT_SUFFIX) && !self.shared.directory.is_closed() {
+                disk.rename(&dir.join(&entry.name), &dir.join(format!("{}.old", entry.name)))?;
+                disk.sync_dir(dir)?;
+            }
+        }
+        Ok(())
+    }
 }
 
 /// No checksum covers a base offset, so a batch counts only if it continues its predecessor, or its successor continues it.

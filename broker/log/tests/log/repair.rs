@@ -316,6 +316,9 @@ fn a_cut_file_supplies_its_intact_batches_and_never_a_wrong_one() {
         }
         disk.corrupt(&cut, (size + byte) as u64, 1 << bit);
     }
+    log.reader().retire_cut_files().expect("renamed");
+    assert!(log.reader().read_cut_files(0, 1).expect("readable").is_empty());
+    assert!(read_file(&disk, &cut.with_extension("cut.old")) == bytes);
 }
 
 #[test]

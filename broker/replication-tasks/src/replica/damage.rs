@@ -12,6 +12,13 @@ impl Replica {
         repair_steps::answer_read(Some((self.reader.clone(), epochs)), offset, verify_only)
     }
 
+    /// See [`odradek_log::LogReader::retire_cut_files`]. Blocks.
+    pub(crate) fn retire_cut_files(&self) {
+        if let Err(error) = self.reader.retire_cut_files() {
+            tracing::warn!(topic = %self.topic, partition = self.index, %error, "cannot rename the log's outdated cut files");
+        }
+    }
+
     /// Asks for a verification of the segment that contains `offset`, and for a repair if it is damaged. Does no I/O.
     pub fn suspect_segment(&self, offset: Offset) {
         self.reader.suspect_offset(offset);
