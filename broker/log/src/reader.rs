@@ -563,6 +563,7 @@ impl LogReader {
     ///
     /// # Errors
     /// `Damaged` if a damaged range directly precedes the result, since the wanted record is then probably in that range.
+    /// `CorruptBatch` if a batch that the search finds or passes fails its checksum.
     pub fn offset_for_time(
         &self,
         timestamp: Timestamp,
@@ -605,16 +606,18 @@ impl LogReader {
                 segment.look_up(disk, cache, |indexes| indexes.position_of_timestamp(timestamp))?;
             let mut order = self.shared.order(segments, segment);
             let wanted = |header: &BatchHeader| header.max_timestamp >= timestamp && header.last_offset() >= start;
-            while let Some((at, header)) = segment.find_batch(&*file, position, &mut order, Some(start), wanted)? {
-                if header.base_offset >= up_to {
-                    break;
-                }
+            loop {
+                let next = segment.find_batch(&*file, position, &mut order, Some(start), wanted)?;
+                // A corrupt timestamp would hide records, and a queue or a consumer would then start after them.
+                let end = next.map_or(order.size, |(at, header)| at + header.size_bytes() as u64);
+                segment.verify_checksums(&*file, position..end, start..up_to)?;
+                let Some((at, header)) = next.filter(|(_, header)| header.base_offset < up_to) else { break };
                 let found = first_record(&*file, segment, at, &header, timestamp, start.max(segment.base_offset))?;
                 if let Some(found) = found {
                     return Ok((found.offset < up_to).then_some(found));
                 }
                 order.skip(&header);
-                position = at + header.size_bytes() as u64;
+                position = end;
             }
         }
         Ok(None)

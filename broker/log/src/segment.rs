@@ -400,6 +400,26 @@ impl Segment {
         find().map_err(|error| self.damaged(scanner.position(), error))
     }
 
+    /// Verifies the checksums of those batches at `positions` that have some of the `offsets`.
+    pub(crate) fn verify_checksums(
+        &self,
+        file: &dyn DiskFile,
+        positions: Range<u64>,
+        offsets: Range<Offset>,
+    ) -> Result<(), ReadError> {
+        let mut scanner = BatchScanner::headers(file, positions.start, positions.end);
+        let mut verify = || -> Result<(), ScanError> {
+            while let Some(header) = scanner.peek()? {
+                if header.last_offset() >= offsets.start && header.base_offset < offsets.end {
+                    scanner.batch(&header)?.verify()?;
+                }
+                scanner.skip(&header);
+            }
+            Ok(())
+        };
+        verify().map_err(|error| self.damaged(scanner.position(), error))
+    }
+
     pub(crate) fn damaged(&self, position: u64, error: ScanError) -> ReadError {
         match error {
             ScanError::Disk(error) => ReadError::Disk(error),

@@ -566,6 +566,18 @@ fn a_corrupt_length_or_last_offset_is_not_taken_for_a_gap() {
 }
 
 #[test]
+fn a_corrupt_timestamp_hides_no_record_from_a_search_by_time() {
+    // These bytes have the highest bit that is set in the first and in the largest timestamp.
+    for (batch, at) in (0..30).flat_map(|batch| [(batch, 29), (batch, 37)]) {
+        let (disk, log) = filled_log(30);
+        let (path, position) = find_batch(&disk, batch * RECORDS);
+        disk.corrupt(&path, position + at, 1);
+        let found = log.reader().offset_for_time(NOW_MS + batch * RECORDS, log.log_end_offset());
+        assert!(matches!(found, Err(ReadError::CorruptBatch { .. })), "batch {batch}, byte {at}: {found:?}");
+    }
+}
+
+#[test]
 fn a_real_gap_is_located_after_a_read_and_an_intact_batch_after_it_is_always_read() {
     let (disk, mut log) = filled_log(24);
     copy_batch(&mut log, 100);
