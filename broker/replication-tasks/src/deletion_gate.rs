@@ -52,6 +52,13 @@ impl DeletionPermit {
     }
 }
 
+/// Since when no permit could be issued, and why the last attempt has failed.
+#[derive(Clone, Debug)]
+pub(crate) struct DeletionHold {
+    pub(crate) since: MonotonicTime,
+    pub(crate) reason: String,
+}
+
 /// Issues the permits for retention and compaction.
 #[derive(Debug)]
 pub(crate) struct DeletionGate {
@@ -73,6 +80,7 @@ impl DeletionGate {
                 if self.failed_attempts.swap(0, Ordering::Relaxed) >= MAX_FAILED_ATTEMPTS {
                     tracing::info!("the metadata is current again; resuming retention and compaction");
                 }
+                *self.replicas.deletion_hold.lock() = None;
                 return permit;
             };
             let failed_attempts = self.failed_attempts.fetch_add(1, Ordering::Relaxed).saturating_add(1);
@@ -84,10 +92,19 @@ impl DeletionGate {
                 );
             }
             if failed_attempts >= MAX_FAILED_ATTEMPTS && self.is_volume_nearly_full().await {
+                *self.replicas.deletion_hold.lock() = None;
                 return DeletionPermit::new(&*self.replicas.clock);
             }
+            self.note_hold(reason);
             tokio::time::sleep(RETRY_BACK_OFF).await;
         }
+    }
+
+    fn note_hold(&self, reason: String) {
+        let now = self.replicas.clock.monotonic();
+        let mut hold = self.replicas.deletion_hold.lock();
+        let since = hold.as_ref().map_or(now, |hold| hold.since);
+        *hold = Some(DeletionHold { since, reason });
     }
 
     async fn is_volume_nearly_full(&self) -> bool {

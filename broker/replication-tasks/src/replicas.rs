@@ -20,6 +20,7 @@ use odradek_wire::ErrorCode;
 use odradek_wire::private::{ReadTieredStateRequest, ReadTieredStateResponse};
 use parking_lot::{Mutex, RwLock};
 
+use crate::deletion_gate::DeletionHold;
 use crate::events::{self, ReplicaEvent};
 use crate::folder::{FolderReplicas, ReplicaFolder, ReplicaOffsets};
 use crate::load::LoadMeter;
@@ -87,6 +88,8 @@ pub struct Replicas {
     pub load: LoadMeter,
     /// The background tasks that are expected to make progress. No other lock is taken while this one is held.
     pub stalls: Mutex<Stalls>,
+    /// Set while retention and compaction wait for current metadata.
+    pub(crate) deletion_hold: Mutex<Option<DeletionHold>>,
     /// The replicas that were repaired since the log cleaner last looked for work.
     pub(crate) repaired: Mutex<BTreeSet<TopicIdPartition>>,
     maps: RwLock<Maps>,
@@ -126,6 +129,7 @@ impl Replicas {
             disk_threads,
             load,
             stalls: Mutex::default(),
+            deletion_hold: Mutex::default(),
             repaired: Mutex::default(),
             maps: RwLock::default(),
             worklists: Arc::default(),

@@ -20,7 +20,23 @@ const MAX_STALL_TIMEOUT: Duration = Duration::from_mins(3);
 impl ReplicaManager {
     /// The tasks that have made no progress for too long. Does no I/O.
     pub fn stalls(&self) -> Vec<Stall> {
-        self.replicas.stalls.lock().stalled(self.stall_timeout().as_millis() as i64, self.replicas.clock.monotonic())
+        let (timeout_ms, now) = (self.stall_timeout().as_millis() as i64, self.replicas.clock.monotonic());
+        let mut stalls = self.replicas.stalls.lock().stalled(timeout_ms, now);
+        let hold = self.replicas.deletion_hold.lock().clone();
+        if let Some(hold) = hold.filter(|hold| now.millis_since(hold.since) >= timeout_ms) {
+            let description = format!(
+                "retention and compaction have made no progress for {} s: the broker cannot confirm that its settings \
+                 are current, because {}",
+                now.millis_since(hold.since) / 1000,
+                hold.reason
+            );
+            let task = ReplicaTask::Retention;
+            stalls.retain(|stall| stall.task != task);
+            for replica in self.replicas.all() {
+                stalls.push(Stall { key: replica.key(), task, description: description.clone() });
+            }
+        }
+        stalls
     }
 
     /// One minute by default, which covers a request that times out and its retry.

@@ -122,6 +122,7 @@ impl Clock for FixedClock {
 struct Rig {
     disk: SimulatedDisk,
     ignores_case: bool,
+    clock: Arc<dyn Clock>,
     gate: Arc<Gate>,
     runtime: Runtime,
 }
@@ -146,7 +147,7 @@ impl Rig {
         });
         disk.create_dir_all(Path::new(DATA)).unwrap();
         disk.sync_dir(Path::new("/")).unwrap();
-        Self { disk, ignores_case: false, gate, runtime }
+        Self { disk, ignores_case: false, clock: Arc::new(FixedClock), gate, runtime }
     }
 
     /// Starts a broker on the present content of the disk.
@@ -176,7 +177,7 @@ impl Rig {
             reads: Budget::new(1 << 20),
             fetch_limits: FetchLimits::new(1 << 20, 128),
             failure: Arc::clone(&failure),
-            ..broker_parts(1, Arc::new(FixedClock), Arc::new(folder), self.runtime.handle())
+            ..broker_parts(1, Arc::clone(&self.clock), Arc::new(folder), self.runtime.handle())
         });
         let damaged = broker.recover(Arc::new(image.clone()))?;
         Ok((Started { broker, failure }, damaged))

@@ -6,6 +6,7 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use super::*;
+use crate::support::ManualClock;
 
 #[test]
 fn new_replicas_leave_inodes_for_a_start() {
@@ -52,7 +53,9 @@ impl MetadataBarrier for CutOff {
 
 #[test]
 fn a_broker_that_is_cut_off_applies_retention_only_to_a_nearly_full_volume() {
-    let rig = Rig::on(Builder::new_current_thread().enable_all().start_paused(true).build().unwrap());
+    let mut rig = Rig::on(Builder::new_current_thread().enable_all().start_paused(true).build().unwrap());
+    let clock = ManualClock::new();
+    rig.clock = Arc::<ManualClock>::clone(&clock);
     let (topic_id, name) = (vec![1; 16].into(), "retention.bytes".to_owned());
     let setting = TopicSettingRecord { topic_id, name, value: Some("0".to_owned()) };
     let started = rig.start_and_create(&changed(&with_topic(&Image::empty(), 1, "orders", None), [setting.into()]));
@@ -64,6 +67,11 @@ fn a_broker_that_is_cut_off_applies_retention_only_to_a_nearly_full_volume() {
         replica.checkpointed_offsets().log_start
     };
     assert_eq!(log_start_after(Duration::from_mins(6)), 0);
+    let is_reported =
+        || started.broker.replica_manager.stalls().iter().any(|stall| stall.description.contains("no voter responds"));
+    clock.advance(60_000);
+    assert!(is_reported());
     rig.disk.set_capacity(Some(0));
     assert_eq!(log_start_after(Duration::from_secs(2)), 1);
+    assert!(!is_reported());
 }
