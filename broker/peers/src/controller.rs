@@ -104,8 +104,10 @@ pub struct ControllerStatus {
     pub log_end: Offset,
     /// Whether this broker is in contact with that controller, or is it. If not, its metadata may be old.
     pub in_contact: bool,
-    /// The voters of the metadata log.
+    /// The voters of the metadata log. Empty if this broker has last read the Lease before the first election.
     pub voters: Vec<BrokerId>,
+    /// The voters that this broker has sent to the Lease in a write whose outcome is unknown.
+    pub pending_voters: Vec<BrokerId>,
     /// The replicas of the metadata log. Only the controller knows them.
     pub replicas: Vec<ReplicaDescription>,
     /// When the API server last answered a request for the controller Lease.

@@ -289,6 +289,12 @@ impl MetadataNode {
         self.member.status()
     }
 
+    /// The voters that this broker has sent to the Lease in a write whose outcome is unknown.
+    pub fn pending_voters(&self) -> Vec<BrokerId> {
+        let sets = &self.voter_sets().pending;
+        sets.iter().flat_map(|set| set.voters.iter()).map(|voter| voter.broker_id).collect()
+    }
+
     /// Whether this broker is the active controller.
     pub fn is_active_controller(&self) -> bool {
         self.active.is_some()

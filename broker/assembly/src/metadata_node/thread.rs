@@ -310,6 +310,7 @@ impl NodeThread {
             log_end: member.position.end,
             in_contact: member.in_contact && self.parts.node.has_commit_quorum(),
             voters: member.voters.iter().map(|voter| voter.broker_id).collect(),
+            pending_voters: self.parts.node.pending_voters(),
             replicas: self.parts.node.describe_replicas(origin),
             lease_answered_at: member.lease_answered_at.map(|at| self.started.into_std() + Duration::from_millis(at)),
             lease_is_lost: member.lease_is_lost,

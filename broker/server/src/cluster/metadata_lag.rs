@@ -11,7 +11,7 @@ use std::time::Duration;
 use odradek_metadata::{Image, TypedCommand};
 use odradek_model::{BrokerId, Offset};
 use odradek_net::Flow;
-use odradek_peers::controller::{CommittedReply, ControllerError};
+use odradek_peers::controller::{CommittedReply, ControllerError, ControllerStatus};
 use odradek_peers::{PeerError, PeerLane, Peers};
 use odradek_platform::task_set::TaskSet;
 use odradek_replication_tasks::replication::ResponseFuture;
@@ -98,11 +98,10 @@ impl Cluster {
     /// records. The controller's word would not do, since a controller may have been replaced without knowing it.
     async fn read_metadata_end(&self) -> Result<Offset, String> {
         let (status, applied_end) = (self.controller.status().borrow().clone(), self.image().end_offset());
-        let others: Vec<_> = status.voters.iter().copied().filter(|voter| *voter != self.broker_id).collect();
+        let (others, needed) = voters_to_ask(&status, self.broker_id).ok_or("the voters are not known yet")?;
         if others.is_empty() {
             return Ok(status.log_end);
         }
-        let needed = status.voters.len() / 2 + usize::from(!status.voters.contains(&self.broker_id));
         let (sender, mut log_ends) = mpsc::channel(others.len());
         for voter in others {
             let (peers, sender) = (Arc::clone(&self.peers), sender.clone());
@@ -140,6 +139,22 @@ impl MetadataBarrier for Cluster {
     }
 }
 
+/// The other voters, and how many of them form a majority with this broker. `None` if it has metadata but knows no voter.
+fn voters_to_ask(status: &ControllerStatus, local: BrokerId) -> Option<(Vec<BrokerId>, usize)> {
+    let voters = match status.voters.as_slice() {
+        // Followers read the Lease only from time to time. The first controller of a cluster is also its first voter.
+        [] => status.controller.as_slice(),
+        // The second voter may have been added, and may have replaced this one since.
+        [only] if *only == local && !status.pending_voters.is_empty() => status.pending_voters.as_slice(),
+        voters => voters,
+    };
+    if voters.is_empty() {
+        return (status.log_end == 0).then_some((Vec::new(), 0));
+    }
+    let others = voters.iter().copied().filter(|voter| *voter != local).collect();
+    Some((others, voters.len() / 2 + usize::from(!voters.contains(&local))))
+}
+
 /// Waits until the broker has applied the metadata below `end`. Fails at the deadline, or once the broker is fenced.
 async fn await_broker(
     peers: Arc<Peers>,
@@ -162,4 +177,24 @@ async fn await_broker(
 async fn ask(peers: &Peers, broker: BrokerId, metadata_end: Offset) -> Result<ConfirmLeadershipResponse, PeerError> {
     let request = ConfirmLeadershipRequest { partitions: Vec::new(), metadata_end };
     peers.call(broker, PeerLane::MetadataProgress, &request, REQUEST_TIMEOUT).await
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_broker_that_is_certainly_the_sole_voter_asks_nobody() {
+        let [local, second, third] = [0, 1, 2].map(BrokerId);
+        let asked = |voters, pending_voters, controller| {
+            let status =
+                ControllerStatus { controller, log_end: 1, voters, pending_voters, ..ControllerStatus::default() };
+            voters_to_ask(&status, local)
+        };
+        assert_eq!(asked(vec![local], vec![], Some(local)), Some((vec![], 0)));
+        assert_eq!(asked(vec![local], vec![local, second], Some(local)), Some((vec![second], 1)));
+        assert_eq!(asked(vec![], vec![], Some(second)), Some((vec![second], 1)));
+        assert_eq!(asked(vec![], vec![], None), None);
+        assert_eq!(asked(vec![local, second, third], vec![], None), Some((vec![second, third], 1)));
+    }
 }
