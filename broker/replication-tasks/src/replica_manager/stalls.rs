@@ -51,9 +51,8 @@ pub(super) fn watch_followers(replicas: &Replicas) {
     let (image, id) = (replicas.image(), replicas.id);
     let lagging =
         image.partitions_on(id).filter(|(_, _, partition)| partition.leader.is_some() && !partition.isr.contains(&id));
-    let lagging: BTreeMap<_, _> = lagging
-        .filter_map(|(key, ..)| Some((key, describe_follower(replicas, replicas.replica(key).as_deref())?)))
-        .collect();
+    let lagging: BTreeMap<_, _> =
+        lagging.map(|(key, ..)| (key, describe_follower(replicas, replicas.replica(key).as_deref()))).collect();
     let (now, mut stalls) = (replicas.clock.monotonic(), replicas.stalls.lock());
     stalls.retain(|key, task| match task {
         ReplicaTask::Replication => lagging.contains_key(&key),
@@ -64,9 +63,9 @@ pub(super) fn watch_followers(replicas: &Replicas) {
     }
 }
 
-/// The log end of a follower, and what it waits for. `None` during a restore, which reports its own progress.
-fn describe_follower(replicas: &Replicas, replica: Option<&Replica>) -> Option<(Offset, &'static str)> {
-    let Some(replica) = replica else { return Some((-1, "the broker has not been able to open the log")) };
+/// The log end of a follower, and what it waits for.
+fn describe_follower(replicas: &Replicas, replica: Option<&Replica>) -> (Offset, &'static str) {
+    let Some(replica) = replica else { return (-1, "the broker has not been able to open the log") };
     let is_fenced = replicas.image().broker(replicas.id).is_none_or(|broker| !broker.is_active());
     let is_throttled = replica.settings().follower_throttled.contains(replica.index, replicas.id);
     replica.inspect(|partition| {
@@ -76,6 +75,8 @@ fn describe_follower(replicas: &Replicas, replica: Option<&Replica>) -> Option<(
             "the replica does not fetch until its damaged log is repaired"
         } else if partition.is_log_taken() || partition.is_flushing() {
             "an operation on the volume has not returned"
+        } else if partition.is_restoring() {
+            "the partition's restore from the bucket is not complete"
         } else if is_fenced {
             "the broker is fenced or shutting down, so its replicas cannot become in-sync"
         } else if is_throttled {
@@ -83,6 +84,6 @@ fn describe_follower(replicas: &Replicas, replica: Option<&Replica>) -> Option<(
         } else {
             "the leader has neither sent records nor added the replica to the in-sync replicas"
         };
-        (!partition.is_restoring()).then(|| (partition.log_end_offset(), situation))
+        (partition.log_end_offset(), situation)
     })
 }
