@@ -293,9 +293,8 @@ impl Log {
             // An earlier attempt may have ended between the id and the fsync of the directory.
             disk.sync_dir(&dir)?;
         }
-        let mut producers = recovered.producers;
+        let (mut producers, report, end) = (recovered.producers, recovered.report, recovered.log_end);
         producers.expire(now_ms, settings.producer_id_expiration_ms);
-        let (report, end) = (recovered.report, recovered.log_end);
         let recovery_point = if had_clean_shutdown { end } else { recovery_point.clamp(0, end) };
         let unflushed_files = last_unflushed_segment(&*disk, &cache, &recovered.segments, recovery_point)?;
         let removals =

@@ -171,7 +171,7 @@ impl Log {
             Err(error) if error.is_lack_of_resources() => return Err(error.into()),
             Err(_) => None,
         };
-        // Somebody may have restored a copy from before a compaction since the segment was verified.
+        // An administrator may have restored a copy from before a compaction since the segment was verified.
         let has_grown = size_proof.zip(file.as_ref()).is_some_and(|(sealed, (_, len))| *len > sealed.size);
         let proof = if has_grown { Proof::Impossible } else { proof };
         let producers = read_producer_snapshot(&*self.disk, &self.dir, base)?;

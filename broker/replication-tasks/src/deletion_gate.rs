@@ -14,7 +14,7 @@ use odradek_platform::clock::Clock;
 use odradek_platform::threads::on_blocking_thread;
 use tokio_util::sync::CancellationToken;
 
-use crate::replicas::Replicas;
+use crate::replicas::{DeletionHold, Replicas};
 use crate::replication::ResponseFuture;
 
 /// How long after the start of a catch-up a deletion may begin. A catch-up normally takes a round trip, so this only stops a
@@ -50,13 +50,6 @@ impl DeletionPermit {
     pub(crate) fn is_valid(self, clock: &dyn Clock) -> bool {
         clock.monotonic().millis_since(self.issued_at) < PERMIT_LIFETIME_MS
     }
-}
-
-/// Since when no permit could be issued, and why the last attempt has failed.
-#[derive(Clone, Debug)]
-pub(crate) struct DeletionHold {
-    pub(crate) since: MonotonicTime,
-    pub(crate) reason: String,
 }
 
 /// Issues the permits for retention and compaction.

@@ -10,7 +10,7 @@ use std::sync::atomic::{AtomicBool, AtomicU16, AtomicU64, Ordering};
 
 use odradek_disk::DiskError;
 use odradek_metadata::Image;
-use odradek_model::{BrokerId, Offset, Timestamp, TopicId, TopicIdPartition, TopicName, TopicPartition};
+use odradek_model::{BrokerId, MonotonicTime, Offset, Timestamp, TopicId, TopicIdPartition, TopicName, TopicPartition};
 use odradek_platform::clock::Clock;
 use odradek_platform::disk_threads::DiskThreads;
 use odradek_platform::simulation;
@@ -20,7 +20,6 @@ use odradek_wire::ErrorCode;
 use odradek_wire::private::{ReadTieredStateRequest, ReadTieredStateResponse};
 use parking_lot::{Mutex, RwLock};
 
-use crate::deletion_gate::DeletionHold;
 use crate::events::{self, ReplicaEvent};
 use crate::folder::{FolderReplicas, ReplicaFolder, ReplicaOffsets};
 use crate::load::LoadMeter;
@@ -69,6 +68,13 @@ impl TopicReplicas {
             self.offline.push(index);
         }
     }
+}
+
+/// Since when retention and compaction wait for current metadata, and why the last attempt has failed.
+#[derive(Clone, Debug)]
+pub(crate) struct DeletionHold {
+    pub(crate) since: MonotonicTime,
+    pub(crate) reason: String,
 }
 
 /// All replicas of this broker, with what their tasks need. Lookups share a lock that only changes of topics hold
