@@ -11,6 +11,7 @@ import (
 	"os"
 	"strconv"
 	"strings"
+	"syscall"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -73,8 +74,18 @@ func run(bootstrap, topic string, texts []string) error {
 	return w.transferForever()
 }
 
+// initialize fences the predecessor. franz-go leaves the retry to its caller if it cannot connect to a killed broker.
+func (w *writer) initialize() error {
+	for deadline := time.Now().Add(timeout); ; time.Sleep(backoff) {
+		_, _, err := w.client.ProducerID(context.Background())
+		if !errors.Is(err, syscall.ECONNREFUSED) || time.Now().After(deadline) {
+			return err
+		}
+	}
+}
+
 func (w *writer) transferForever() error {
-	if _, _, err := w.client.ProducerID(context.Background()); err != nil {
+	if err := w.initialize(); err != nil {
 		return fmt.Errorf("InitProducerId: %w", err)
 	}
 	next, err := w.next()
