@@ -11,7 +11,6 @@ import (
 	"os"
 	"strconv"
 	"strings"
-	"syscall"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -74,11 +73,12 @@ func run(bootstrap, topic string, texts []string) error {
 	return w.transferForever()
 }
 
-// initialize fences the predecessor. franz-go leaves the retry to its caller if it cannot connect to a killed broker.
+// initialize fences the predecessor. franz-go leaves the retry to its caller if a killed broker does not respond.
 func (w *writer) initialize() error {
 	for deadline := time.Now().Add(timeout); ; time.Sleep(backoff) {
 		_, _, err := w.client.ProducerID(context.Background())
-		if !errors.Is(err, syscall.ECONNREFUSED) || time.Now().After(deadline) {
+		var response *kerr.Error
+		if err == nil || errors.As(err, &response) || time.Now().After(deadline) {
 			return err
 		}
 	}
