@@ -29,7 +29,11 @@ use crate::cluster::workload::{queue, visible_records};
 const READ_BYTES: usize = 64 << 10;
 
 impl Process {
-    fn inspect<T>(&self, key: TopicIdPartition, read: impl FnOnce(&Partition) -> T) -> Option<T> {
+    pub(in crate::cluster) fn inspect<T>(
+        &self,
+        key: TopicIdPartition,
+        read: impl FnOnce(&Partition) -> T,
+    ) -> Option<T> {
         Some(self.broker.replicas.replica(key)?.inspect(read))
     }
 

@@ -4,7 +4,7 @@
 
 use std::collections::BTreeMap;
 
-use odradek_model::{BrokerId, Offset, PartitionEpoch, TopicIdPartition};
+use odradek_model::{BrokerId, LeaderEpoch, Offset, PartitionEpoch, TopicIdPartition};
 use odradek_replication::ReplicaTask;
 
 use super::World;
@@ -19,8 +19,9 @@ const SCHEDULING_MS: u64 = 1_000;
 struct ReplicaSample {
     incarnation: u64,
     partition_epoch: PartitionEpoch,
-    /// `None` if the replica is in sync, or its log is not open.
-    log_end: Option<Offset>,
+    /// `None` if the replica is in sync, or its log is not open. The epoch of the last record shows progress even if the replica
+    /// has replaced a truncated batch by one of the same length.
+    log_end: Option<(Offset, Option<LeaderEpoch>)>,
 }
 
 /// The replicas of the responsive brokers, and since when they are unchanged.
@@ -50,7 +51,11 @@ impl World {
                 let sample = ReplicaSample {
                     incarnation: self.sim.process(id).incarnation,
                     partition_epoch: partition.partition_epoch,
-                    log_end: is_lagging.then(|| process.ends(key)).flatten().map(|(end, _)| end),
+                    log_end: is_lagging
+                        .then(|| {
+                            process.inspect(key, |replica| (replica.log_end_offset(), replica.last_record_epoch()))
+                        })
+                        .flatten(),
                 };
                 let since =
                     earlier.get(&(id, key)).filter(|(seen, _)| *seen == sample).map_or(now, |(_, since)| *since);
