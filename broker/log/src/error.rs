@@ -96,11 +96,11 @@ pub enum AppendError {
         /// Next sequence number of this producer.
         expected: i32,
     },
-    /// A transactional batch has a sequence number that the producer has used in an earlier transaction with the same epoch
-    /// (UNKNOWN_PRODUCER_ID, 59).
+    /// A transactional batch has a sequence number that the producer has used, or may have used, in an earlier transaction with
+    /// the same epoch (UNKNOWN_PRODUCER_ID, 59).
     #[error(
-        "producer {producer_id} has used sequence number {sequence} in an earlier transaction; abort this transaction and \
-         repeat it, with a new producer if this error returns"
+        "producer {producer_id} may have used sequence number {sequence} in an earlier transaction; abort this transaction \
+         and repeat it, with a new producer if this error returns"
     )]
     SequenceReused {
         /// Producer id.

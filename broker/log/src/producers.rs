@@ -251,7 +251,7 @@ impl ProducerStateManager {
                 last_offset: header.last_offset(),
                 offset_delta: header.last_offset_delta,
                 timestamp: header.max_timestamp,
-                crc: (header.timestamp_type() == TimestampType::CreateTime).then_some(header.crc),
+                crc: Some(header.crc),
             });
         }
         if header.is_transactional() && !state.has_open_transaction() {

@@ -39,9 +39,9 @@ pub struct LogAppendInfo {
     pub log_append_time_ms: Option<Timestamp>,
     /// Whether the batch is a duplicate of an earlier one. Nothing was written then.
     pub duplicate: bool,
-    /// Whether this is a transactional duplicate whose checksum differs from the earlier batch's. Some clients give a retry
-    /// new timestamps, so only the caller can know whether it contains other records.
-    pub differs_from_original: bool,
+    /// Whether this is a transactional duplicate whose checksum differs from the original's, or whose original's checksum is
+    /// unknown. Some clients give a retry new timestamps, so only the caller can decide whether to acknowledge it.
+    pub may_differ_from_original: bool,
     /// Log start offset.
     pub log_start_offset: Offset,
 }
@@ -164,8 +164,7 @@ impl Log {
                 last_offset: duplicate.last_offset,
                 log_append_time_ms: log_append_time.then_some(duplicate.timestamp),
                 duplicate: true,
-                differs_from_original: batch.header().is_transactional()
-                    && duplicate.crc.is_some_and(|crc| crc != batch.header().crc),
+                may_differ_from_original: batch.header().is_transactional() && !duplicate.is_repeated_by(&batch),
                 log_start_offset: self.local_start().0,
             });
         }
@@ -193,7 +192,7 @@ impl Log {
             last_offset: header.last_offset(),
             log_append_time_ms,
             duplicate: false,
-            differs_from_original: false,
+            may_differ_from_original: false,
             log_start_offset: self.local_start().0,
         })
     }

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use odradek_model::{LeaderEpoch, NO_PRODUCER_EPOCH, NO_SEQUENCE, Offset, ProducerEpoch, Timestamp};
-use odradek_records::{BatchHeader, increment_sequence};
+use odradek_records::{BatchHeader, ValidatedBatch, increment_sequence};
 
 /// Batches kept per producer: a client has at most 5 requests in flight.
 const BATCHES_KEPT: usize = 5;
@@ -25,7 +25,7 @@ pub(crate) struct BatchMetadata {
     pub(crate) last_offset: Offset,
     pub(crate) offset_delta: i32,
     pub(crate) timestamp: Timestamp,
-    /// The checksum that a retry has. Unknown after a snapshot, and with `LogAppendTime`, which replaces it.
+    /// The batch's checksum in the log. Snapshots do not store it.
     pub(crate) crc: Option<u32>,
 }
 
@@ -35,6 +35,17 @@ impl BatchMetadata {
 
     pub(crate) fn first_offset(&self) -> Offset {
         self.last_offset - i64::from(self.offset_delta)
+    }
+
+    /// Whether a client's batch is known to repeat this one byte for byte. With `LogAppendTime`, the checksum in the log covers
+    /// the leader's timestamp, so a retry has that checksum only after it has got the same timestamp.
+    pub(crate) fn is_repeated_by(&self, batch: &ValidatedBatch) -> bool {
+        let with_append_time = || {
+            let mut stamped = batch.clone();
+            stamped.assign(0, 0, Some(self.timestamp));
+            stamped.header().crc
+        };
+        self.crc.is_some_and(|crc| crc == batch.header().crc || crc == with_append_time())
     }
 
     pub(super) fn first_sequence(&self) -> i32 {

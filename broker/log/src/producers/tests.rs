@@ -35,6 +35,26 @@ fn the_last_five_batches_are_duplicates_and_older_ones_out_of_order() {
     }
 }
 
+#[test]
+fn only_a_known_checksum_proves_that_a_duplicate_repeats_its_original() {
+    let with_value = |value: &[u8]| {
+        let mut builder = BatchBuilder::new(BatchOptions::transactional(9, 0, 0));
+        builder.append(1000, None, Some(value), &[]);
+        builder.build_validated()
+    };
+    let (retry, other) = (with_value(b"first"), with_value(b"other"));
+    for log_append_time_ms in [None, Some(5000)] {
+        let (mut producers, mut stored) = (ProducerStateManager::default(), retry.clone());
+        stored.assign(40, 3, log_append_time_ms);
+        producers.update(stored.header(), None, 5000);
+        let original = check(&producers, retry.header()).expect("accepted").expect("a duplicate");
+        assert!(original.is_repeated_by(&retry) && !original.is_repeated_by(&other), "{log_append_time_ms:?}");
+        let reopened = ProducerStateManager::decode_snapshot(&producers.encode_snapshot()).expect("whole");
+        let original = check(&reopened, other.header()).expect("accepted").expect("a duplicate");
+        assert!(!original.is_repeated_by(&other), "{log_append_time_ms:?}");
+    }
+}
+
 /// Producer 9 has written ten batches of one record in each of five leader epochs.
 fn after_five_leaders() -> ProducerStateManager {
     let mut producers = ProducerStateManager::default();

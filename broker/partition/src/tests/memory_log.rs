@@ -120,7 +120,7 @@ impl MemoryLog {
                 last_offset: offset,
                 log_append_time_ms: None,
                 duplicate: false,
-                differs_from_original: false,
+                may_differ_from_original: false,
                 log_start_offset: 0,
             })
         };

@@ -6,11 +6,11 @@ mod validation;
 use std::sync::Arc;
 use std::time::Duration;
 
-use odradek_log::LogAppendInfo;
-use odradek_model::{ProducerIdAndEpoch, TopicId, TopicIdPartition};
+use odradek_log::{AppendError as LogAppendError, LogAppendInfo};
+use odradek_model::{ProducerId, ProducerIdAndEpoch, TopicId, TopicIdPartition};
 use odradek_net::direct_wake::wake_directly;
 use odradek_net::{CloseReason, ConnectionContext};
-use odradek_partition::Acks;
+use odradek_partition::{Acks, AppendError};
 use odradek_records::ProduceError;
 use odradek_replication_tasks::{AppendFailure, DeferredWrite, PendingAppend, Replica};
 use odradek_security::acl::{Operation, ResourceType};
@@ -341,6 +341,9 @@ struct Appending {
     version: i16,
     /// Whether the client repeats a batch byte for byte, but may give its sequence number to other records after an abort.
     retries_exactly: bool,
+    producer_id: ProducerId,
+    /// First sequence number of the batch.
+    sequence: i32,
     append: PendingAppend,
     /// Set if the records are only queued so far ([`odradek_net::joined_writes`]).
     write: Option<DeferredWrite>,
@@ -367,6 +370,7 @@ impl Appending {
         defers: bool,
     ) -> Result<Self, PartitionProduceResponse> {
         let ProducedBatch { replica, batch, bytes } = batch;
+        let (producer_id, sequence) = (batch.header().producer_id, batch.header().base_sequence);
         let appended = match transactional_id.filter(|_| batch.header().is_transactional()) {
             Some(id) => replica.append_in_transaction(batch, id, acks, now_ms).map(|append| (append, None)),
             None if defers => replica.append_deferred(batch, acks, now_ms).map(|(append, write)| (append, Some(write))),
@@ -374,7 +378,8 @@ impl Appending {
         };
         match appended {
             Ok((append, write)) => {
-                Ok(Self { replica, bytes, version, retries_exactly: connection.is_librdkafka(), append, write })
+                let retries_exactly = connection.is_librdkafka();
+                Ok(Self { replica, bytes, version, retries_exactly, producer_id, sequence, append, write })
             }
             Err(error) => {
                 replica.metrics.failed_produce_requests.inc();
@@ -416,20 +421,25 @@ impl Appending {
         timeout_at(deadline, wake_directly(self.append.result())).await.ok()
     }
 
+    /// Rejects a duplicate that may contain other records than the batch in the log, which may be a delayed batch of an aborted
+    /// transaction.
+    fn check_duplicate(&self, appended: LogAppendInfo) -> Result<LogAppendInfo, AppendFailure> {
+        if appended.may_differ_from_original && self.retries_exactly {
+            let reused = LogAppendError::SequenceReused { producer_id: self.producer_id, sequence: self.sequence };
+            return Err(AppendError::Log(reused).into());
+        }
+        Ok(appended)
+    }
+
     fn respond(&self, result: Result<LogAppendInfo, AppendFailure>) -> PartitionProduceResponse {
         let Self { replica, bytes, version, .. } = self;
-        let appended = match result {
+        let appended = match result.and_then(|appended| self.check_duplicate(appended)) {
             Ok(appended) => appended,
             Err(failure) => {
                 replica.metrics.failed_produce_requests.inc();
                 return append_failed(replica.index, *version, &failure);
             }
         };
-        if appended.differs_from_original && self.retries_exactly {
-            replica.metrics.failed_produce_requests.inc();
-            let reason = "a delayed batch has taken this sequence number; abort the transaction and repeat it";
-            return failed(replica.index, ErrorCode::UnknownProducerId, Some(reason.to_owned()));
-        }
         if !appended.duplicate {
             replica.metrics.bytes_in.inc_by(*bytes as u64);
             replica.metrics.messages_in.inc_by((appended.last_offset - appended.base_offset + 1) as u64);

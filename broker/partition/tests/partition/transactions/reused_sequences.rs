@@ -28,7 +28,7 @@ fn produce(partition: &mut Partition, batches: &[(i32, &[&str])]) -> Vec<Result<
     let (mut outcomes, _) = partition.complete_write(job.run());
     outcomes.sort_by_key(|outcome| outcome.token.0);
     let results = outcomes.into_iter().map(|outcome| match outcome.result {
-        Ok((appended, _)) if appended.differs_from_original => DIFFERS,
+        Ok((appended, _)) if appended.may_differ_from_original => DIFFERS,
         Ok((appended, _)) => Ok(appended.base_offset),
         Err(AppendError::Log(odradek_log::AppendError::SequenceReused { .. })) => REUSED,
         Err(AppendError::FirstSequenceUnconfirmed { .. }) => RETRY,
