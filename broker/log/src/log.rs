@@ -407,11 +407,6 @@ impl Log {
         self.producers.open_transactions()
     }
 
-    /// Whether the log contains a batch of this producer's transaction, but not yet its marker.
-    pub fn has_open_transaction(&self, producer: ProducerIdAndEpoch) -> bool {
-        self.producers.has_open_transaction(producer.id)
-    }
-
     /// Records below this offset survive a power loss.
     pub fn recovery_point(&self) -> Offset {
         self.recovery_point
@@ -458,6 +453,12 @@ impl Log {
     /// may have been removed by compaction. The producer then counts as one without state.
     pub fn may_follow_gap(&self, batch: &ValidatedBatch) -> bool {
         self.producers.may_follow_gap(batch.origin(), batch.header(), self.removal_offset())
+    }
+
+    /// Whether an append would take the batch for a duplicate, and it is known to repeat the original byte for byte.
+    pub fn is_exact_retry(&self, batch: &ValidatedBatch) -> bool {
+        let checked = self.producers.check(batch.origin(), batch.header(), self.planted);
+        matches!(checked, Ok(Some(original)) if original.is_repeated_by(batch))
     }
 
     /// `producer.id.expiration.ms`.

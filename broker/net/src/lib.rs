@@ -37,7 +37,7 @@ pub mod turns;
 use std::future::Future;
 use std::net::{IpAddr, SocketAddr};
 use std::pin::Pin;
-use std::sync::atomic::AtomicBool;
+use std::sync::atomic::{AtomicBool, AtomicI64};
 use std::sync::{Arc, LazyLock, OnceLock};
 use std::time::Duration;
 
@@ -111,6 +111,8 @@ pub struct ConnectionContext {
     pub writes: Arc<JoinedWrites>,
     /// Set by the service while a request waits in the memory that each connection may have without a charge.
     pub has_uncharged_wait: Arc<AtomicBool>,
+    /// The monotonic time at which the service last rejected a batch that it had no room to remember, or `i64::MIN`.
+    pub missed_refusal_ms: Arc<AtomicI64>,
     /// Why the client was refused, for the log.
     refusal: Arc<OnceLock<String>>,
     names: Arc<ClientNames>,
@@ -139,6 +141,7 @@ impl ConnectionContext {
             work: Arc::default(),
             writes: Arc::default(),
             has_uncharged_wait: Arc::default(),
+            missed_refusal_ms: Arc::new(AtomicI64::new(i64::MIN)),
             refusal: Arc::default(),
             names: Arc::default(),
             principal: Arc::default(),

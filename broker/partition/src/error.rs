@@ -51,7 +51,7 @@ pub enum AppendError {
         /// The effective minimum.
         required: usize,
     },
-    /// NOT_ENOUGH_REPLICAS 19, which clients retry without new metadata: the producer has no state or begins a transaction,
+    /// NOT_ENOUGH_REPLICAS 19, which clients retry without new metadata: the producer has no state or is in a transaction,
     /// and an earlier batch of it may have been rejected. The retry succeeds.
     #[error(
         "producer {producer_id} begins with sequence number {sequence}, but may have an earlier batch; retry the oldest batch"

@@ -10,14 +10,14 @@
 //! that may have missed such a rejection makes the client retry once. This restores the order, because clients begin
 //! their retries with the oldest unacknowledged batch.
 //!
-//! The same retry protects the start of a transaction whose producer uses sequence numbers again
+//! The same retry protects the transactions of a producer that uses sequence numbers again
 //! (docs/protocol/transactions.md, "Sequence numbers that are used again").
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use odradek_log::AppendError as LogAppendError;
 use odradek_model::{MonotonicTime, ProducerId, ProducerIdAndEpoch, TransactionVersion};
-use odradek_records::{BatchHeader, BatchOrigin, ValidatedBatch};
+use odradek_records::{BatchHeader, BatchOrigin, ValidatedBatch, increment_sequence};
 
 use crate::Log;
 use crate::error::AppendError;
@@ -28,9 +28,10 @@ const REFUSAL_TIMEOUT_MS: i64 = 10 * 60_000;
 /// How long a leader waits for the retry that it has asked for. Clients retry within a second (`retry.backoff.max.ms`). Without
 /// a retry, the batch came from a closed connection, and may have been acknowledged long ago.
 const PROBE_TIMEOUT_MS: i64 = 10_000;
-/// Refusals of one partition, some 60 KB. Beyond that, producers without state need one more retry.
+/// Refusals of one partition, some 80 KB. Beyond that, the leader has missed a refusal, and makes producers retry.
 const MAX_PARTITION_REFUSALS: usize = 1_024;
-/// Refusals of one broker before a partition is reached, some 1.3 MB. The same follows beyond that.
+/// Refusals of one broker before a partition is reached, some 1.6 MB. Beyond that, the same follows for the
+/// producers on the connection of the refused batch.
 const MAX_EARLY_REFUSALS: usize = 16_384;
 
 /// The position of a client's batch among those of its producer.
@@ -60,6 +61,11 @@ impl BatchSequence {
     pub(crate) fn earlier(self, other: Self) -> Self {
         if is_after(self.first, other.first) { other } else { self }
     }
+
+    /// The error that makes the client begin again with its oldest batch.
+    fn retry_error(self) -> AppendError {
+        AppendError::FirstSequenceUnconfirmed { producer_id: self.producer.id, sequence: self.first }
+    }
 }
 
 /// Whether a sequence number is after another one. After 2^31 - 1 comes 0.
@@ -72,6 +78,9 @@ fn is_after(sequence: i32, other: i32) -> bool {
 struct Refusal {
     sequence: i32,
     at: MonotonicTime,
+    /// The value of `Refusals::count` since which the partition has remembered a refusal of this producer. A batch that has
+    /// arrived before is no retry, so it need not be the producer's oldest batch.
+    since: u64,
     /// Whether the batch was refused only to make the client retry.
     is_probe: bool,
     is_transactional: bool,
@@ -79,7 +88,7 @@ struct Refusal {
 
 impl Refusal {
     fn new(batch: BatchSequence, at: MonotonicTime) -> Self {
-        Self { sequence: batch.first, at, is_probe: false, is_transactional: batch.is_transactional }
+        Self { sequence: batch.first, at, since: 0, is_probe: false, is_transactional: batch.is_transactional }
     }
 
     fn probe(batch: BatchSequence, at: MonotonicTime) -> Self {
@@ -91,40 +100,37 @@ fn is_recent(at: MonotonicTime, now: MonotonicTime) -> bool {
     now.millis_since(at) < REFUSAL_TIMEOUT_MS
 }
 
-/// At most `MAX` refusals.
+/// At most `MAX` refusals. A new one never displaces another producer's refusal.
 #[derive(Debug)]
 struct RefusalTable<K, const MAX: usize> {
     lowest: BTreeMap<K, Refusal>,
-    /// When a refusal may last have been missed, if that is recent.
-    missed_at: Option<MonotonicTime>,
 }
 
 impl<K, const MAX: usize> Default for RefusalTable<K, MAX> {
     fn default() -> Self {
-        Self { lowest: BTreeMap::new(), missed_at: None }
+        Self { lowest: BTreeMap::new() }
     }
 }
 
 impl<K: Ord, const MAX: usize> RefusalTable<K, MAX> {
-    fn is_empty(&self) -> bool {
-        self.lowest.is_empty() && self.missed_at.is_none()
+    fn is_full(&self) -> bool {
+        self.lowest.len() >= MAX
     }
 
-    fn record(&mut self, key: K, refusal: Refusal) {
+    /// Returns false if there is no room for the refusal.
+    fn record(&mut self, key: K, refusal: Refusal) -> bool {
+        if self.is_full() && !self.lowest.contains_key(&key) {
+            return false;
+        }
         let lowest = self.lowest.entry(key).or_insert(refusal);
         if !is_after(refusal.sequence, lowest.sequence) {
-            *lowest = refusal;
+            *lowest = Refusal { since: lowest.since, ..refusal };
         }
-        // The highest keys stay until their retry, so some producers always get ahead.
-        if self.lowest.len() > MAX {
-            self.lowest.pop_first();
-            self.missed_at = self.missed_at.max(Some(refusal.at));
-        }
+        true
     }
 
     fn expire(&mut self, now: MonotonicTime) {
         self.lowest.retain(|_, refusal| is_recent(refusal.at, now));
-        self.missed_at.take_if(|at| !is_recent(*at, now));
     }
 }
 
@@ -146,6 +152,7 @@ pub struct EarlyRefusal {
     producer: ProducerIdAndEpoch,
     lowest: Option<Refusal>,
     missed_at: Option<MonotonicTime>,
+    pub(crate) taken_at: MonotonicTime,
 }
 
 impl EarlyRefusal {
@@ -160,26 +167,34 @@ impl EarlyRefusal {
 }
 
 impl EarlyRefusals {
-    /// Whether [`Self::take`] returns `None` for all batches.
+    /// Whether no refusal is remembered.
     pub fn is_empty(&self) -> bool {
-        self.table.is_empty()
+        self.table.lowest.is_empty()
     }
 
-    /// Remembers a refused batch.
-    pub fn record(&mut self, destination: u64, batch: BatchSequence, now: MonotonicTime) {
+    /// Remembers a refused batch. Returns false if the table is full. The caller then has to pass this time to [`Self::take`] for
+    /// all later batches of the same connection. A client begins a new connection with its oldest batch, so a flood of refusals
+    /// does not affect other connections.
+    #[must_use = "later batches may overtake a refusal that is not remembered"]
+    pub fn record(&mut self, destination: u64, batch: BatchSequence, now: MonotonicTime) -> bool {
         self.expire(now);
-        self.table.record((batch.producer, destination), Refusal::new(batch, now));
+        self.table.record((batch.producer, destination), Refusal::new(batch, now))
     }
 
-    /// Removes the refusal that concerns a batch which has reached its partition.
-    pub fn take(&mut self, destination: u64, batch: BatchSequence, now: MonotonicTime) -> Option<EarlyRefusal> {
+    /// Removes the refusal that concerns a batch which has reached its partition. `missed_at` is the last time at which
+    /// [`Self::record`] has returned false for the batch's connection.
+    pub fn take(
+        &mut self,
+        destination: u64,
+        batch: BatchSequence,
+        missed_at: Option<MonotonicTime>,
+        now: MonotonicTime,
+    ) -> Option<EarlyRefusal> {
         self.expire(now);
-        let (lowest, missed_at) = (self.table.lowest.remove(&(batch.producer, destination)), self.table.missed_at);
-        (lowest.is_some() || missed_at.is_some()).then_some(EarlyRefusal {
-            producer: batch.producer,
-            lowest,
-            missed_at,
-        })
+        let lowest = self.table.lowest.remove(&(batch.producer, destination));
+        let missed_at = missed_at.filter(|at| is_recent(*at, now));
+        let refusal = EarlyRefusal { producer: batch.producer, lowest, missed_at, taken_at: now };
+        (lowest.is_some() || missed_at.is_some()).then_some(refusal)
     }
 
     /// Reads the table at most once a second.
@@ -195,6 +210,16 @@ impl EarlyRefusals {
 #[derive(Debug, Default)]
 pub(crate) struct Refusals {
     table: RefusalTable<ProducerIdAndEpoch, MAX_PARTITION_REFUSALS>,
+    /// When a refusal may last have been missed, if that is recent.
+    missed_at: Option<MonotonicTime>,
+    /// The transactional producers of KIP-98 that `missed_at` does not concern: each has been asked to retry, or has
+    /// begun with its oldest batch, and none of its refusals has been missed since. A flood cannot displace these entries.
+    /// Only a batch that the coordinator has confirmed adds one, so the limit on transactional ids bounds them.
+    tracked: BTreeMap<ProducerId, Refusal>,
+    /// The number of refusals so far.
+    count: u64,
+    /// When the table was last emptied because it was full.
+    emptied_at: Option<MonotonicTime>,
     /// When the replica last became leader.
     leads_since: Option<MonotonicTime>,
 }
@@ -202,25 +227,52 @@ pub(crate) struct Refusals {
 impl Refusals {
     /// Whether [`Self::admit`] admits all batches outside transactions.
     pub(crate) fn is_empty(&self) -> bool {
-        self.table.is_empty()
+        self.table.lowest.is_empty() && self.missed_at.is_none()
     }
 
     /// Whether [`Self::expire`] may free memory.
     pub(crate) fn has_batches(&self) -> bool {
-        !self.table.lowest.is_empty()
+        !self.table.lowest.is_empty() || !self.tracked.is_empty()
+    }
+
+    /// The position of an arriving batch among the refusals, for [`Self::admit`].
+    pub(crate) fn arrival(&self) -> u64 {
+        self.count
     }
 
     /// Remembers a refused batch. Producers with state are included, since it may expire before their next batch.
     pub(crate) fn record(&mut self, batch: Option<BatchSequence>, now: MonotonicTime) {
         if let Some(batch) = batch {
-            self.table.record(batch.producer, Refusal::new(batch, now));
+            self.remember(batch.producer, Refusal::new(batch, now));
         }
     }
 
+    fn remember(&mut self, producer: ProducerIdAndEpoch, refusal: Refusal) {
+        self.count += 1;
+        if !self.table.record(producer, Refusal { since: self.count, ..refusal }) {
+            self.forget(producer, refusal.at);
+        }
+    }
+
+    /// Notes that a refusal of this producer is missing. An earlier request to retry then proves nothing, since the missing
+    /// refusal may concern the first batch of that retry.
+    fn forget(&mut self, producer: ProducerIdAndEpoch, at: MonotonicTime) {
+        self.table.lowest.remove(&producer);
+        self.tracked.remove(&producer.id);
+        self.missed_at = self.missed_at.max(Some(at));
+    }
+
     pub(crate) fn add_early(&mut self, early: EarlyRefusal) {
-        self.table.missed_at = self.table.missed_at.max(early.missed_at);
-        if let Some(lowest) = early.lowest {
-            self.table.record(early.producer, lowest);
+        let EarlyRefusal { producer, lowest, missed_at, .. } = early;
+        self.missed_at = self.missed_at.max(missed_at);
+        if let Some(missed_at) = missed_at {
+            let is_outdated = |known: Option<&Refusal>| known.is_some_and(|known| known.at <= missed_at);
+            if is_outdated(self.table.lowest.get(&producer)) || is_outdated(self.tracked.get(&producer.id)) {
+                self.forget(producer, missed_at);
+            }
+        }
+        if let Some(lowest) = lowest {
+            self.remember(producer, lowest);
         }
     }
 
@@ -229,80 +281,124 @@ impl Refusals {
         self.expire(Some(log), now);
         self.leads_since = Some(now);
         if has_predecessor {
-            self.table.missed_at = Some(now);
+            self.missed_at = Some(now);
+            self.tracked.clear();
         }
     }
 
-    /// Forgets old refusals, and those of batches that are in the log by now. For a transactional batch, the log may contain
-    /// other records with its sequence number, so its producer still has to retry once.
+    /// Forgets old refusals, and the refusals of batches that are in the log by now. For a transactional batch, the log
+    /// may contain other records with its sequence number, so its producer still has to retry once.
     pub(crate) fn expire(&mut self, log: Option<&Log>, now: MonotonicTime) {
         self.table.expire(now);
+        self.tracked.retain(|_, tracked| is_recent(tracked.at, now));
+        self.missed_at.take_if(|at| !is_recent(*at, now));
         self.table.lowest.retain(|producer, lowest| {
             let next = log.and_then(|log| log.next_sequence(*producer));
             let is_in_log = next.is_some_and(|next| is_after(next, lowest.sequence));
             lowest.is_probe |= is_in_log;
             !is_in_log || lowest.is_transactional
         });
+        // A producer without state needs room for its probe, which a client that never retries must not occupy for ever.
+        if self.table.is_full() && self.emptied_at.is_none_or(|at| now.millis_since(at) >= PROBE_TIMEOUT_MS) {
+            self.emptied_at = Some(now);
+            for producer in std::mem::take(&mut self.table.lowest).into_keys() {
+                self.forget(producer, now);
+            }
+        }
     }
 
-    /// Whether an arriving batch follows a rejection of its producer. A batch that is already queued when its successor is
-    /// rejected is no retry, so it need not be the producer's oldest batch.
-    pub(crate) fn may_be_retry(&self, batch: &ValidatedBatch) -> bool {
-        BatchSequence::of(batch.header()).is_some_and(|batch| self.table.lowest.contains_key(&batch.producer))
-    }
-
-    /// Checks a batch right before its append. `admitted` has the producers whose batches precede it in the
-    /// same write.
+    /// Checks a batch right before its append. `admitted` contains the next sequence number of each producer whose
+    /// batches precede it in the same write.
     pub(crate) fn admit(
         &mut self,
         batch: &ValidatedBatch,
-        may_be_retry: bool,
+        arrival: u64,
         log: &Log,
-        admitted: &mut BTreeSet<ProducerId>,
+        admitted: &mut BTreeMap<ProducerId, i32>,
         now: MonotonicTime,
     ) -> Result<(), AppendError> {
         let Some(sequence) = BatchSequence::of(batch.header()) else { return Ok(()) };
         let BatchSequence { producer, first, is_transactional } = sequence;
-        let retry = AppendError::FirstSequenceUnconfirmed { producer_id: producer.id, sequence: first };
         // The log itself requires that such a transaction begins with 0.
         let has_own_epoch = is_transactional && batch.origin() == BatchOrigin::Client(TransactionVersion::V2);
-        let has_state = log.next_sequence(producer).is_some() && !log.may_follow_gap(batch);
-        let opens_transaction =
-            is_transactional && !log.has_open_transaction(producer) && !admitted.contains(&producer.id);
-        if opens_transaction
-            && has_state
-            && !has_own_epoch
-            && let Some(next) = log.next_sequence(producer)
-        {
-            if is_after(next, first) {
-                // The log rejects this batch, but would accept the one behind it.
-                self.table.record(producer, Refusal::probe(sequence, now));
+        let may_reuse_sequences = is_transactional && !has_own_epoch;
+        let in_log = || log.next_sequence(producer).filter(|_| !log.may_follow_gap(batch));
+        let next = admitted.get(&producer.id).copied().or_else(in_log);
+        if may_reuse_sequences && let Some(next) = next {
+            if !is_after(next, first) {
+                self.check_transactional_batch(sequence, next, arrival, now)?;
+            } else if !log.is_exact_retry(batch) {
+                // The client may get an error for this batch, but the log would accept the one behind it.
+                self.remember(producer, Refusal::probe(sequence, now));
                 return Ok(());
             }
-            if self.demand_retry_at_transaction_start(sequence, next, now) {
-                return Err(retry);
-            }
         }
-        if has_own_epoch || has_state || admitted.contains(&producer.id) {
+        if has_own_epoch || next.is_some() {
             if self.table.lowest.get(&producer).is_some_and(|lowest| !is_after(first, lowest.sequence)) {
                 self.table.lowest.remove(&producer);
             }
-            // The batches behind it in this write skip nothing.
-            if log.next_sequence(producer) == Some(first) {
-                admitted.insert(producer.id);
+            if next != Some(first) {
+                return Ok(());
             }
-            return Ok(());
+        } else {
+            self.check_batch_without_state(sequence, arrival, log, now)?;
         }
+        // The batches behind it in this write skip nothing.
+        admitted.insert(producer.id, increment_sequence(batch.header().last_sequence(), 1));
+        if may_reuse_sequences && self.missed_at.is_some() {
+            self.tracked.entry(producer.id).or_insert(Refusal { since: arrival, ..Refusal::new(sequence, now) });
+        }
+        Ok(())
+    }
+
+    /// Makes the client send a batch again if it may follow a rejected batch with a sequence number below `next`, which the log
+    /// expects. The client would take its acknowledgement for an acknowledgement of both. If there was no such batch, or only an
+    /// outdated retry, the client repeats this batch, and that is admitted.
+    fn check_transactional_batch(
+        &mut self,
+        batch: BatchSequence,
+        next: i32,
+        arrival: u64,
+        now: MonotonicTime,
+    ) -> Result<(), AppendError> {
+        let BatchSequence { producer, first, .. } = batch;
+        let (lowest, tracked) = (self.table.lowest.get(&producer).copied(), self.tracked.get(&producer.id).copied());
+        let follows_refusal = lowest.is_some_and(|lowest| is_after(next, lowest.sequence));
+        let may_follow_refusal = tracked.map_or(self.missed_at.is_some(), |tracked| tracked.since > arrival);
+        if follows_refusal || (may_follow_refusal && first == next && first != 0) {
+            let probe = Refusal::probe(BatchSequence { first: next, ..batch }, now);
+            self.table.lowest.remove(&producer);
+            self.remember(producer, probe);
+            self.tracked.insert(producer.id, Refusal { since: self.count, ..probe });
+            return Err(batch.retry_error());
+        }
+        // After OUT_OF_ORDER_SEQUENCE_NUMBER for the batches behind that one, librdkafka would abort its transaction.
+        let is_behind_probe = [lowest, tracked].into_iter().flatten().any(|known| {
+            let is_awaited = !is_after(next, known.sequence) && now.millis_since(known.at) < PROBE_TIMEOUT_MS;
+            known.is_probe && is_awaited && is_after(first, known.sequence)
+        });
+        if is_behind_probe { Err(batch.retry_error()) } else { Ok(()) }
+    }
+
+    /// Admits only the oldest batch in flight of a producer from which the log would accept any sequence number.
+    fn check_batch_without_state(
+        &mut self,
+        batch: BatchSequence,
+        arrival: u64,
+        log: &Log,
+        now: MonotonicTime,
+    ) -> Result<(), AppendError> {
+        let BatchSequence { producer, first, is_transactional } = batch;
         // The leadership may have moved away and back without this replica knowing it yet. A transaction would fail if
         // its first batch had gone to the other leader, so it always pays the retry.
-        let needs_no_retry = first == 0 || (self.table.missed_at.is_none() && !is_transactional);
+        let needs_no_retry = first == 0 || (self.missed_at.is_none() && !is_transactional);
         let is_oldest = match self.table.lowest.get(&producer) {
             None => needs_no_retry,
-            Some(lowest) if !is_after(first, lowest.sequence) => may_be_retry || needs_no_retry,
+            Some(lowest) if !is_after(first, lowest.sequence) => lowest.since <= arrival || needs_no_retry,
             Some(lowest) if self.may_be_appended(lowest, log, now) => false,
             Some(lowest) if lowest.is_probe && now.millis_since(lowest.at) >= PROBE_TIMEOUT_MS => false,
             // After OUT_OF_ORDER_SEQUENCE_NUMBER, librdkafka would abort its transaction.
-            Some(lowest) if lowest.is_probe => return Err(retry),
+            Some(lowest) if lowest.is_probe => return Err(batch.retry_error()),
             Some(lowest) => {
                 let (producer_id, expected) = (producer.id, lowest.sequence);
                 return Err(LogAppendError::OutOfOrderSequence { producer_id, found: first, expected }.into());
@@ -310,24 +406,10 @@ impl Refusals {
         };
         self.table.lowest.remove(&producer);
         if !is_oldest {
-            self.table.record(producer, Refusal::probe(sequence, now));
-            return Err(retry);
+            self.remember(producer, Refusal::probe(batch, now));
+            return Err(batch.retry_error());
         }
-        admitted.insert(producer.id);
         Ok(())
-    }
-
-    /// Returns whether a batch that would open a transaction has to be sent again, because it may follow a rejected batch with a
-    /// sequence number below `next`, which the log expects. The client would take its acknowledgement for an acknowledgement of
-    /// both. If the rejected batch was only an outdated retry, the client repeats this batch, and that is admitted.
-    fn demand_retry_at_transaction_start(&mut self, batch: BatchSequence, next: i32, now: MonotonicTime) -> bool {
-        let Some(lowest) = self.table.lowest.get_mut(&batch.producer) else { return false };
-        if is_after(next, lowest.sequence) {
-            *lowest = Refusal::probe(BatchSequence { first: next, ..batch }, now);
-            return true;
-        }
-        // After OUT_OF_ORDER_SEQUENCE_NUMBER for the batches behind that one, librdkafka would abort its transaction.
-        lowest.is_probe && is_after(batch.first, lowest.sequence) && now.millis_since(lowest.at) < PROBE_TIMEOUT_MS
     }
 
     /// Whether another leader may have appended the refused batch since, and the log has lost the state of its producer.
@@ -350,10 +432,10 @@ mod tests {
     fn the_lowest_sequence_is_kept_across_the_wrap() {
         let (mut early, now) = (EarlyRefusals::default(), MonotonicTime(0));
         for first in [0, i32::MAX - 1, 3, i32::MAX] {
-            early.record(1, batch(7, first), now);
+            assert!(early.record(1, batch(7, first), now));
         }
-        assert!(early.take(2, batch(7, 4), now).is_none(), "another principal or partition");
-        let lowest = early.take(1, batch(7, 4), now).and_then(|early| early.lowest);
+        assert!(early.take(2, batch(7, 4), None, now).is_none(), "another principal or partition");
+        let lowest = early.take(1, batch(7, 4), None, now).and_then(|early| early.lowest);
         assert_eq!(lowest.map(|lowest| lowest.sequence), Some(i32::MAX - 1));
         assert!(early.is_empty());
     }
@@ -362,12 +444,17 @@ mod tests {
     fn a_full_table_reports_that_it_has_missed_refusals() {
         let (mut early, now) = (EarlyRefusals::default(), MonotonicTime(0));
         for id in 0..=MAX_EARLY_REFUSALS {
-            early.record(1, batch(id as ProducerId, 0), now);
+            assert_eq!(early.record(1, batch(id as ProducerId, 1), now), id < MAX_EARLY_REFUSALS);
         }
+        assert!(early.record(1, batch(0, 0), now), "a known producer needs no room");
         assert_eq!(early.table.lowest.len(), MAX_EARLY_REFUSALS);
-        let evicted = early.take(1, batch(0, 1), now).expect("it may have been refused");
-        assert!(evicted.lowest.is_none() && evicted.missed_at.is_some());
-        assert!(early.take(1, batch(1, 1), MonotonicTime(REFUSAL_TIMEOUT_MS)).is_none());
+        let successor = batch(MAX_EARLY_REFUSALS as ProducerId, 2);
+        let missed = early.take(1, successor, Some(now), now).expect("it may have been refused");
+        assert!(missed.lowest.is_none() && missed.missed_at.is_some());
+        assert!(early.take(1, successor, None, now).is_none(), "another connection");
+        let kept = early.take(1, batch(0, 2), None, now).and_then(|early| early.lowest);
+        assert_eq!(kept.map(|lowest| lowest.sequence), Some(0));
+        assert!(early.take(1, batch(1, 2), Some(now), MonotonicTime(REFUSAL_TIMEOUT_MS)).is_none());
         assert!(early.is_empty());
     }
 }

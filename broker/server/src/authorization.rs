@@ -56,9 +56,9 @@ impl Access {
         !self.is_unlimited() && self.is_visible(Operation::Alter, ResourceType::Cluster, CLUSTER_NAME)
     }
 
-    /// The broker and the client's principal, unless everything is allowed.
-    pub(crate) fn limited_client(&self) -> Option<(&Broker, &Principal)> {
-        self.0.as_ref().map(|client| (&*client.broker, client.connection.principal()))
+    /// The broker and the client's connection, unless everything is allowed.
+    pub(crate) fn limited_connection(&self) -> Option<(&Broker, &ConnectionContext)> {
+        self.0.as_ref().map(|client| (&*client.broker, &client.connection))
     }
 
     /// Whether ACLs decide about this client and this broker has none yet. Its controller may be active while it still

@@ -6,7 +6,7 @@
 //! the next job. A retried batch is queued behind the original, so it is recognised as a duplicate. This module must
 //! not depend on threads.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use odradek_log::{AppendError as LogAppendError, AppendResults, LogAppendInfo};
@@ -30,8 +30,8 @@ pub(super) struct QueuedBatch {
     pub(super) awaits_commit: bool,
     pub(super) batch: ValidatedBatch,
     now_ms: Timestamp,
-    /// The result of `Refusals::may_be_retry` when the batch arrived.
-    may_be_retry: bool,
+    /// The result of `Refusals::arrival` when the batch arrived.
+    arrival: u64,
     /// The producer's lowest batch that was rejected between the arrival of this batch and its next queued batch.
     rejected_successor: Option<BatchSequence>,
 }
@@ -164,15 +164,9 @@ impl Partition {
         expected_epoch: Option<LeaderEpoch>,
         now_ms: Timestamp,
     ) -> Result<QueuedBatch, AppendError> {
-        let may_be_retry = self.refusals.may_be_retry(&batch);
-        let queued = QueuedBatch {
-            token,
-            awaits_commit: acks == Acks::All,
-            batch,
-            now_ms,
-            may_be_retry,
-            rejected_successor: None,
-        };
+        let arrival = self.refusals.arrival();
+        let queued =
+            QueuedBatch { token, awaits_commit: acks == Acks::All, batch, now_ms, arrival, rejected_successor: None };
         let mut accepted = self.check_append(acks, expected_epoch);
         if accepted.is_ok() && queued.awaits_commit {
             // The offset is not known before the batch is written.
@@ -190,6 +184,8 @@ impl Partition {
         if self.planted.has(PlantedBug::EarlyRefusalForgotten) {
             return;
         }
+        // A request to retry counts only if its time is after the missed refusal, and the last tick may be long ago.
+        self.now = self.now.max(refusal.taken_at);
         self.refusals.add_early(refusal);
         self.queue_rejection(refusal.batch());
     }
@@ -223,9 +219,9 @@ impl Partition {
         // The retry of a transaction's first batch would hide this bug.
         let has_transactions = has_transactions && !self.planted.has(PlantedBug::RefusedVerificationForgotten);
         if has_transactions || !self.refusals.is_empty() {
-            let mut admitted = BTreeSet::new();
+            let mut admitted = BTreeMap::new();
             batches.retain(|queued| {
-                let admission = self.refusals.admit(&queued.batch, queued.may_be_retry, &log, &mut admitted, self.now);
+                let admission = self.refusals.admit(&queued.batch, queued.arrival, &log, &mut admitted, self.now);
                 self.refusals.record(queued.rejected_successor, self.now);
                 match admission {
                     Ok(()) => true,
@@ -329,13 +325,13 @@ impl Partition {
         now_ms: Timestamp,
     ) -> Result<(LogAppendInfo, Vec<PartitionEffect>), AppendError> {
         self.check_append(acks, expected_epoch)?;
-        let may_be_retry = self.refusals.may_be_retry(&batch);
+        let arrival = self.refusals.arrival();
         self.queue.push(QueuedBatch {
             token: WaitToken(u64::MAX),
             awaits_commit: false,
             batch,
             now_ms,
-            may_be_retry,
+            arrival,
             rejected_successor: None,
         });
         let job = self.next_write().expect("no append is in progress");

@@ -236,7 +236,7 @@ impl MemoryLog {
         std::iter::empty()
     }
 
-    pub fn has_open_transaction(&self, _producer: ProducerIdAndEpoch) -> bool {
+    pub fn is_exact_retry(&self, _batch: &ValidatedBatch) -> bool {
         false
     }
 

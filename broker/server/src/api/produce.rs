@@ -78,9 +78,9 @@ impl Authorize for ProduceRequest {
 
 /// Remembers the batches that ACLs refuse. The permission, or the topic with this id, may arrive before the next batch.
 fn record_denied(access: &Access, topic: &TopicProduceData) {
-    let Some((broker, principal)) = access.limited_client() else { return };
+    let Some((broker, connection)) = access.limited_connection() else { return };
     for data in &topic.partition_data {
-        broker.limits.refused_batches.record(SentBatch { principal, topic, data }, broker.platform.clock.monotonic());
+        broker.limits.refused_batches.record(SentBatch { connection, topic, data }, broker.platform.clock.monotonic());
     }
 }
 
@@ -227,11 +227,7 @@ fn append(validation: Validation, client: Producer, connection: &ConnectionConte
         let mut partition_responses = Vec::with_capacity(topic.partition_data.len());
         for (partition_at, (data, batch)) in topic.partition_data.iter().zip(batches.by_ref()).enumerate() {
             let batch = batch.and_then(|batch| check_producer_limit(&broker, connection, &batch).map(|()| batch));
-            keep_order(
-                &broker,
-                SentBatch { principal: connection.principal(), topic: &topic, data },
-                batch.as_ref().ok(),
-            );
+            keep_order(&broker, SentBatch { connection, topic: &topic, data }, batch.as_ref().ok());
             let outcome = batch
                 .and_then(|batch| Appending::start(batch, connection, transactional_id, version, acks, now_ms, defers));
             let response = outcome.map_or_else(Some, |mut appending| {

@@ -2,7 +2,9 @@
 //! A batch of a producer without state never overtakes a refused one, and such a producer can always go on.
 
 use odradek_disk::{DiskOperation, Fault};
+use odradek_model::MonotonicTime;
 use odradek_partition::{Acks, AppendError, BatchSequence, EarlyRefusals, Partition, TransactionRefusal, WaitToken};
+use odradek_records::{BatchBuilder, BatchOptions, ValidatedBatch};
 
 use crate::harness::{NOW, Replicas, plain, sequenced};
 use crate::transactions::{PRODUCER, leading, send, transactional, write};
@@ -134,8 +136,8 @@ fn reject(replicas: &mut Replicas, sequence: i32, is_early: bool) {
     if is_early {
         let (mut early, now) = (EarlyRefusals::default(), replicas.now);
         let batch = BatchSequence::of(sequenced(sequence).header()).expect("a sequence number");
-        early.record(1, batch, now);
-        replicas.on(0).add_early_refusal(early.take(1, batch, now).expect("recorded"));
+        assert!(early.record(1, batch, now));
+        replicas.on(0).add_early_refusal(early.take(1, batch, None, now).expect("recorded"));
     } else {
         assert_eq!(produce(replicas.on(0), sequence, Acks::All), Err(19));
     }
@@ -199,4 +201,50 @@ fn a_batch_from_a_closed_connection_does_not_stop_its_producer() {
     let now = replicas.now;
     replicas.on(1).tick(now);
     assert_eq!(produce_all(replicas.on(1), [50, 51, 50, 51]), [Err(19), Err(19), Ok(0), Ok(1)]);
+}
+
+/// Other producers fill the partition's table of refusals.
+pub(super) fn flood(partition: &mut Partition) {
+    for id in 1_000..2_100 {
+        let mut batch = BatchBuilder::new(BatchOptions::idempotent(id, 0, 5));
+        batch.append(NOW, None, None, &[]);
+        let refused = partition.enqueue(WaitToken(0), batch.build_validated(), Acks::Leader, Some(99), NOW);
+        refused.expect_err("it leads in another epoch");
+    }
+}
+
+/// Lets 100 ms pass, and tells a partition that the broker had no room for a refusal on this batch's connection at `missed_at`.
+pub(super) fn report_miss(replicas: &mut Replicas, leader: i32, batch: &ValidatedBatch, missed_at: MonotonicTime) {
+    replicas.pass(100);
+    let batch = BatchSequence::of(batch.header()).expect("a sequence number");
+    let refusal = EarlyRefusals::default().take(1, batch, Some(missed_at), replicas.now);
+    replicas.on(leader).add_early_refusal(refusal.expect("it is recent"));
+}
+
+#[test]
+fn a_flood_of_refusals_only_delays_a_producer_without_state() {
+    let mut replicas = new_partition(1);
+    replicas.elect(1, 1, 1, &[1]);
+    flood(replicas.on(1));
+    assert_eq!(produce_all(replicas.on(1), [50, 50]), [Err(19); 2]);
+    replicas.pass(10_000);
+    let now = replicas.now;
+    replicas.on(1).tick(now);
+    assert_eq!(produce_all(replicas.on(1), [50]), [Err(19)]);
+    flood(replicas.on(1));
+    assert_eq!(produce_all(replicas.on(1), [50, 51]), [Ok(0), Ok(1)]);
+}
+
+#[test]
+fn a_retry_does_not_count_if_the_broker_may_have_missed_its_first_batch() {
+    let mut replicas = new_partition(1);
+    let mut missed_at = replicas.now;
+    // The broker rejects batch 50 twice before it reaches the partition, and cannot remember that.
+    for _ in 0..2 {
+        missed_at = replicas.now;
+        report_miss(&mut replicas, 0, &sequenced(51), missed_at);
+        assert_eq!(produce_all(replicas.on(0), [51]), [Err(19)]);
+    }
+    report_miss(&mut replicas, 0, &sequenced(50), missed_at);
+    assert_eq!(produce_all(replicas.on(0), [50, 51]), [Ok(0), Ok(1)]);
 }

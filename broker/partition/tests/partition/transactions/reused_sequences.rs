@@ -3,9 +3,10 @@
 
 use std::sync::Arc;
 
-use odradek_partition::{Acks, AppendError, Partition, WaitToken};
+use odradek_partition::{Acks, AppendError, BatchSequence, EarlyRefusals, Partition, WaitToken};
 use odradek_records::{BatchBuilder, BatchOptions};
 
+use super::refusals::{flood, report_miss};
 use crate::harness::{NOW, Replicas};
 use crate::transactions::{PRODUCER, leading, marker, send, transactional, write};
 
@@ -80,4 +81,62 @@ fn a_delayed_batch_of_the_aborted_transaction_does_not_replace_the_next_one() {
     let mut replicas = after_an_abort();
     assert_eq!(produce(replicas.on(0), &[(1, &["first"]), (2, &["delayed"])]), [Ok(2), Ok(3)]);
     assert_eq!(produce(replicas.on(0), &[(1, &["first"]), (2, &["second"])]), [Ok(2), DIFFERS]);
+}
+
+/// Broker 0 rejects a batch with this sequence number before it reaches the partition.
+fn reject(replicas: &mut Replicas, sequence: i32) {
+    let (mut early, now) = (EarlyRefusals::default(), replicas.now);
+    let batch = BatchSequence::of(transactional(PRODUCER, sequence).header()).expect("a sequence number");
+    assert!(early.record(1, batch, now));
+    replicas.on(0).add_early_refusal(early.take(1, batch, None, now).expect("recorded"));
+}
+
+#[test]
+fn a_batch_that_a_delayed_one_has_replaced_is_not_overtaken() {
+    let mut replicas = after_an_abort();
+    let results = produce(replicas.on(0), &[(1, &["delayed"]), (1, &["a"]), (2, &["b"])]);
+    assert_eq!(results, [Ok(2), DIFFERS, RETRY]);
+    assert_eq!(produce(replicas.on(0), &[(1, &["a"]), (2, &["b"])]), [DIFFERS, RETRY]);
+    reject(&mut replicas, 1);
+    assert_eq!(produce(replicas.on(0), &[(2, &["b"])]), [RETRY]);
+    assert_eq!(produce(replicas.on(0), &[(1, &["delayed"]), (2, &["b"])]), [Ok(2), Ok(3)], "an exact retry");
+}
+
+#[test]
+fn a_flood_of_refusals_neither_hides_a_reused_sequence_number_nor_stops_its_producer() {
+    let mut replicas = after_an_abort();
+    flood(replicas.on(0));
+    for _ in 0..2 {
+        reject(&mut replicas, 0);
+        flood(replicas.on(0));
+        assert_eq!(produce(replicas.on(0), &[(1, &["b"]), (2, &["c"])]), [RETRY, RETRY]);
+    }
+    flood(replicas.on(0));
+    assert_eq!(produce(replicas.on(0), &[(1, &["b"]), (2, &["c"])]), [Ok(2), Ok(3)]);
+}
+
+#[test]
+fn each_refusal_that_the_broker_has_missed_costs_one_retry() {
+    let mut replicas = after_an_abort();
+    let (batch, mut missed_at) = (transactional(PRODUCER, 1), replicas.now);
+    for _ in 0..2 {
+        missed_at = replicas.now;
+        report_miss(&mut replicas, 0, &batch, missed_at);
+        assert_eq!(produce(replicas.on(0), &[(1, &["b"])]), [RETRY]);
+    }
+    report_miss(&mut replicas, 0, &batch, missed_at);
+    assert_eq!(produce(replicas.on(0), &[(1, &["b"])]), [Ok(2)]);
+}
+
+#[test]
+fn a_new_leader_lets_a_producer_retry_once_and_not_in_each_transaction() {
+    let mut replicas = after_an_abort();
+    replicas.catch_up(1);
+    replicas.elect(1, 2, 2, &[1]);
+    // The second batch is no retry, since it has arrived before the first one was rejected.
+    assert_eq!(produce(replicas.on(1), &[(1, &["b"]), (1, &["b"])]), [RETRY, RETRY]);
+    assert_eq!(produce(replicas.on(1), &[(1, &["b"])]), [Ok(2)]);
+    replicas.on(1).enqueue(WaitToken(9), marker(true), Acks::Leader, None, NOW).expect("queued");
+    write(replicas.on(1));
+    assert_eq!(produce(replicas.on(1), &[(2, &["c"])]), [Ok(4)]);
 }

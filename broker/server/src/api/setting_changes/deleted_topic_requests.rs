@@ -15,7 +15,7 @@ use crate::authorization::Access;
 
 /// Does nothing unless the changes contain such a request. The controller checks the rest of its value.
 pub(super) fn authorize(access: &Access, changes: &ResourceChanges) -> Result<(), ApiError> {
-    let Some((broker, _)) = access.limited_client() else { return Ok(()) };
+    let Some((broker, _)) = access.limited_connection() else { return Ok(()) };
     for (name, operation) in &changes.changes {
         let SettingOperation::Set(Some(value)) = operation else { continue };
         if name == PURGE_TOPIC {
