@@ -10,6 +10,7 @@ use odradek_client_tests::native;
 use odradek_client_tests::transactional::TransactionalProducer;
 use parking_lot::{Mutex, MutexGuard};
 use rdkafka::consumer::{BaseConsumer, CommitMode, Consumer, ConsumerContext, Rebalance};
+use rdkafka::error::KafkaError;
 use rdkafka::message::{BorrowedMessage, Message};
 use rdkafka::{ClientConfig, ClientContext, Offset, TopicPartitionList};
 use serde_json::{Value, json};
@@ -22,6 +23,8 @@ use std::time::{Duration, Instant, UNIX_EPOCH};
 const COMMIT_INTERVAL: Duration = Duration::from_millis(200);
 /// The next owner of a killed member's partitions waits for its transaction, by default for a minute.
 const PRODUCER: [(&str, &str); 2] = [("transaction.timeout.ms", "10000"), ("linger.ms", "50")];
+/// After this error, librdkafka never starts to read the partitions (docs/protocol/transactions.md, "What consumers read").
+const OFFSET_FETCH_ERROR: &str = "Failed to fetch committed offsets";
 
 /// The offsets that were read since the last commit, by topic and partition.
 type Uncommitted = BTreeMap<(String, i32), Range<i64>>;
@@ -31,6 +34,8 @@ struct Member {
     producer: Option<TransactionalProducer>,
     /// Once it is set, the consumer's positions are ahead of the copy, and must not be committed.
     transaction_error: OnceLock<anyhow::Error>,
+    /// Once it is set, the member needs a new consumer.
+    offset_fetch_error: OnceLock<String>,
 }
 
 #[expect(clippy::print_stdout, reason = "the product of this program")]
@@ -46,7 +51,13 @@ fn partitions(list: &TopicPartitionList) -> Vec<Value> {
         .collect()
 }
 
-impl ClientContext for Member {}
+impl ClientContext for Member {
+    fn error(&self, _error: KafkaError, reason: &str) {
+        if reason.starts_with(OFFSET_FETCH_ERROR) {
+            self.offset_fetch_error.get_or_init(|| reason.to_owned());
+        }
+    }
+}
 
 impl ConsumerContext for Member {
     fn pre_rebalance(&self, consumer: &BaseConsumer<Self>, rebalance: &Rebalance<'_>) {
@@ -113,13 +124,18 @@ impl Member {
     }
 }
 
-/// Runs new clients until the input ends, or until a transaction fails. The next clients continue at the committed offsets.
+/// Runs new clients until the input ends, a transaction fails, or the consumer gives up asking for its offsets. The next clients
+/// continue at the committed offsets.
 fn run(settings: &ClientConfig, subscription: &mut String, input: &Receiver<String>) -> Result<ControlFlow<()>> {
     let bootstrap = settings.get("bootstrap.servers").context("no bootstrap.servers")?;
     let producer =
         settings.get("transactional.id").map(|id| TransactionalProducer::start_with(bootstrap, id, &PRODUCER));
-    let member =
-        Member { uncommitted: Mutex::default(), producer: producer.transpose()?, transaction_error: OnceLock::new() };
+    let member = Member {
+        uncommitted: Mutex::default(),
+        producer: producer.transpose()?,
+        transaction_error: OnceLock::new(),
+        offset_fetch_error: OnceLock::new(),
+    };
     let consumer: BaseConsumer<Member> = settings.clone().remove("transactional.id").create_with_context(member)?;
     let member = consumer.context();
     let subscribe = |line: &str| consumer.subscribe(&line.split(' ').collect::<Vec<_>>());
@@ -142,6 +158,10 @@ fn run(settings: &ClientConfig, subscription: &mut String, input: &Receiver<Stri
         }
         if let Some((code, reason)) = consumer.client().fatal_error() {
             bail!("{code:?}: {reason}");
+        }
+        if let Some(error) = member.offset_fetch_error.get() {
+            print_event(json!({"name": "consumer_restarted", "error": error}));
+            break;
         }
         if last_commit.elapsed() >= COMMIT_INTERVAL {
             member.commit(&consumer);

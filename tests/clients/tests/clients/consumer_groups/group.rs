@@ -55,10 +55,14 @@ struct Member {
 }
 
 impl Member {
+    #[expect(clippy::print_stdout, reason = "a failed run has to show which members have restarted their consumers")]
     fn read_events(&mut self) -> Result<()> {
         self.output.read_to_string(&mut self.unparsed)?;
         let end = self.unparsed.rfind('\n').map_or(0, |at| at + 1);
         for line in self.unparsed.drain(..end).as_str().lines() {
+            if line.contains("consumer_restarted") {
+                println!("{}: {line}", self.process.log().display());
+            }
             let added = serde_json::from_str(line).map_err(Into::into).and_then(|event| self.history.add(&event));
             added.with_context(|| format!("{}: {line}", self.process.log().display()))?;
         }
