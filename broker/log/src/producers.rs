@@ -52,8 +52,8 @@ pub struct ProducerDescription {
     pub transaction_start: Option<Offset>,
 }
 
-/// Producer state of one log. About 240 bytes per producer that was active within `producer.id.expiration.ms`, up to
-/// 750 if it has written to several leaders. The server limits how many producers an account adds.
+/// Producer state of one log. About 280 bytes per producer that was active within `producer.id.expiration.ms`, up to
+/// 800 if it has written to several leaders. The server limits how many producers an account adds.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct ProducerStateManager {
     /// Boxed, since a node has room for eleven values: 1.7 KB for a log with one producer.

@@ -10,12 +10,12 @@ use std::collections::btree_map::Entry;
 use odradek_model::{Account, AllowanceExceeded, Allowances, MonotonicTime, ProducerId, TopicId, TopicIdPartition};
 use parking_lot::Mutex;
 
-/// A partition with fewer producers is not counted, so most appends take no lock. Their state is a fifth of the 16 KiB
+/// A partition with fewer producers is not counted, so most appends take no lock. Their state is about a quarter of the 16 KiB
 /// that a broker plans for each replica.
 pub(crate) const UNCOUNTED_PRODUCERS: usize = 16;
-/// 240 bytes in the log, 100 here, and another 240 because the broker also follows the partitions of other leaders. The sum
-/// is rounded down to a power of two, so the state can exceed its budget by an eighth.
-const BYTES_PER_PRODUCER: usize = 512;
+/// 280 bytes in the log (an entry of 208 bytes, its allocation and its place in a map), 100 here, and another 280 because the
+/// broker also follows the partitions of other leaders.
+const BYTES_PER_PRODUCER: usize = 660;
 /// The search for expired producers visits all of them.
 const EXPIRY_INTERVAL_MS: i64 = 60_000;
 
