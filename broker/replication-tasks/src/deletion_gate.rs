@@ -21,11 +21,8 @@ use crate::replication::ResponseFuture;
 /// process that was paused in between.
 const PERMIT_LIFETIME_MS: i64 = 3_000;
 const RETRY_BACK_OFF: Duration = Duration::from_millis(500);
-/// The failed attempts in a row after which the broker warns, and deletes anyway if its volume is nearly full. They take at
-/// least 9 s, which outlasts an election. Attempts are counted instead of time, which also passes while a process is paused.
+/// The failed attempts in a row after which the broker warns. They take at least 9 s, which outlasts an election.
 const MAX_FAILED_ATTEMPTS: u32 = 20;
-/// A volume is nearly full if at most this share is free. Producers are rejected at the reserve, which takes up to 19 %.
-const MIN_FREE_PERCENT: u64 = 20;
 
 /// Brings this broker's metadata up to date.
 pub trait MetadataBarrier: Send + Sync + Debug {
@@ -65,7 +62,8 @@ impl DeletionGate {
         Self { barrier, replicas, failed_attempts: AtomicU32::new(0) }
     }
 
-    /// Waits until the metadata is current, or until further waiting would let the volume fill up.
+    /// Waits until the metadata is current, even if the volume fills up meanwhile. A producer can retry a rejected write, but
+    /// the other replicas would adopt a log start that was raised by outdated settings once this broker leads again.
     pub(crate) async fn permit(&self) -> DeletionPermit {
         loop {
             let permit = DeletionPermit::new(&*self.replicas.clock);
@@ -78,15 +76,7 @@ impl DeletionGate {
             };
             let failed_attempts = self.failed_attempts.fetch_add(1, Ordering::Relaxed).saturating_add(1);
             if failed_attempts == MAX_FAILED_ATTEMPTS {
-                tracing::warn!(
-                    %reason,
-                    "cannot confirm that the metadata is current; pausing retention and compaction unless the volume \
-                     is nearly full"
-                );
-            }
-            if failed_attempts >= MAX_FAILED_ATTEMPTS && self.is_volume_nearly_full().await {
-                *self.replicas.deletion_hold.lock() = None;
-                return DeletionPermit::new(&*self.replicas.clock);
+                tracing::warn!(%reason, "cannot confirm that the metadata is current; pausing retention and compaction");
             }
             self.note_hold(reason);
             tokio::time::sleep(RETRY_BACK_OFF).await;
@@ -98,14 +88,6 @@ impl DeletionGate {
         let mut hold = self.replicas.deletion_hold.lock();
         let since = hold.as_ref().map_or(now, |hold| hold.since);
         *hold = Some(DeletionHold { since, reason });
-    }
-
-    async fn is_volume_nearly_full(&self) -> bool {
-        let replicas = Arc::clone(&self.replicas);
-        let Ok(space) = on_blocking_thread(move || replicas.folder.space()).await else { return false };
-        let is_scarce = |free: u64, total: u64| free <= total / 100 * MIN_FREE_PERCENT;
-        is_scarce(space.free_bytes, space.total_bytes)
-            || space.inodes.is_some_and(|inodes| is_scarce(inodes.free, inodes.total))
     }
 
     /// Applies retention periodically, with a pause before each run, until `stopping`.

@@ -1,5 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
-//! A broker that lacks inodes, open files or current metadata can still start and free space.
+//! A broker that lacks inodes or open files can still start and free space. Without current metadata it deletes no records.
+use std::sync::atomic::{AtomicBool, Ordering};
+
 use odradek_replication_tasks::MetadataBarrier;
 use odradek_replication_tasks::replication::ResponseFuture;
 use tokio_util::sync::CancellationToken;
@@ -42,17 +44,20 @@ fn the_removal_of_a_deleted_partition_is_retried_after_a_lack_of_open_files() {
     assert_eq!(rig.disk.counts().shortages, 1);
 }
 
-#[derive(Debug)]
-struct CutOff;
+#[derive(Debug, Default)]
+pub(super) struct Voters {
+    are_silent: AtomicBool,
+}
 
-impl MetadataBarrier for CutOff {
+impl MetadataBarrier for Voters {
     fn catch_up(&self) -> ResponseFuture<'_, (), String> {
-        Box::pin(async { Err("no voter responds".to_owned()) })
+        let are_silent = self.are_silent.load(Ordering::SeqCst);
+        Box::pin(async move { if are_silent { Err("no voter responds".to_owned()) } else { Ok(()) } })
     }
 }
 
 #[test]
-fn a_broker_that_is_cut_off_applies_retention_only_to_a_nearly_full_volume() {
+fn a_broker_that_is_cut_off_applies_no_retention_even_to_a_full_volume() {
     let mut rig = Rig::on(Builder::new_current_thread().enable_all().start_paused(true).build().unwrap());
     let clock = ManualClock::new();
     rig.clock = Arc::<ManualClock>::clone(&clock);
@@ -61,7 +66,12 @@ fn a_broker_that_is_cut_off_applies_retention_only_to_a_nearly_full_volume() {
     let started = rig.start_and_create(&changed(&with_topic(&Image::empty(), 1, "orders", None), [setting.into()]));
     let replica = started.replica("orders");
     append(&replica, 0);
-    started.broker.replica_manager.spawn_tasks(Arc::new(CutOff), &TaskTracker::new(), &CancellationToken::new());
+    let voters = Arc::new(Voters { are_silent: AtomicBool::new(true) });
+    started.broker.replica_manager.spawn_tasks(
+        Arc::<Voters>::clone(&voters),
+        &TaskTracker::new(),
+        &CancellationToken::new(),
+    );
     let log_start_after = |time| {
         rig.runtime.block_on(async { tokio::time::sleep(time).await });
         replica.checkpointed_offsets().log_start
@@ -72,6 +82,9 @@ fn a_broker_that_is_cut_off_applies_retention_only_to_a_nearly_full_volume() {
     clock.advance(60_000);
     assert!(is_reported());
     rig.disk.set_capacity(Some(0));
+    assert_eq!(log_start_after(Duration::from_secs(2)), 0);
+    assert!(is_reported());
+    voters.are_silent.store(false, Ordering::SeqCst);
     assert_eq!(log_start_after(Duration::from_secs(2)), 1);
     assert!(!is_reported());
 }

@@ -47,11 +47,8 @@ impl World {
                 }
             }
             ProcessObservation::ChangeAcknowledged(end) => self.check_acknowledged_change(*end),
-            // A broker with a full volume deletes by the settings that it has.
             ProcessObservation::CompactionStarted { key, .. }
-            | ProcessObservation::LogStartRaised { key, left: Some(_), .. }
-                if !self.machines[id].was_full =>
-            {
+            | ProcessObservation::LogStartRaised { key, left: Some(_), .. } => {
                 if let Some(at) = self.missed_change(id).filter(|at| at + DELETION_GRACE_MS < self.sim.now) {
                     let reason = format!("{id} deletes records of {key:?} without the change acknowledged at {at}");
                     self.sim.violate(ViolationKind::DecidedByOldMetadata, reason);
