@@ -191,6 +191,8 @@ pub struct PartitionImage {
     /// The leader epoch of the latest election that gave up committed records permanently. A follower does not truncate records
     /// that were committed in this epoch or after it.
     pub unclean_epoch: LeaderEpoch,
+    /// The leader epoch in which [`Self::leader`] last changed. The epoch can also rise while the leader stays.
+    pub leader_since: LeaderEpoch,
     /// Encoded fields that this version does not know.
     unknown: Bytes,
 }

@@ -157,6 +157,7 @@ impl<'a> PartitionChange<'a> {
             last_known_isr: self.last_known_isr.iter().map(last_known_record).collect(),
             doubted: self.doubted.iter().map(doubted_record).collect(),
             unclean_epoch: Some(unclean_epoch).filter(|epoch| *epoch != leader_epoch),
+            leader_since: None,
         };
         Some(record.into())
     }

@@ -334,11 +334,17 @@ impl Image {
             let doubt = replica.unconfirmed_since.map_or(Doubt::OlderCopy, |since| Doubt::Unconfirmed { since });
             (BrokerId(replica.broker_id), doubt)
         };
+        let old = topic.partitions.get(index).cloned();
+        let leader = (record.leader >= 0).then_some(BrokerId(record.leader));
+        let leader_since = match &old {
+            Some(old) => (old.leader == leader).then_some(old.leader_since),
+            None => record.leader_since.filter(|since| *since < record.leader_epoch),
+        };
         let partition = Arc::new(PartitionImage {
             replicas: brokers(&record.replicas),
             isr: brokers(&record.isr),
             elr: brokers(&record.elr),
-            leader: (record.leader >= 0).then_some(BrokerId(record.leader)),
+            leader,
             leader_epoch: record.leader_epoch,
             partition_epoch: record.partition_epoch,
             adding: brokers(&record.adding),
@@ -348,9 +354,9 @@ impl Image {
             last_known_isr: record.last_known_isr.iter().map(last_known).collect(),
             doubted: record.doubted.iter().map(doubted).collect(),
             unclean_epoch: record.unclean_epoch.unwrap_or(record.leader_epoch),
+            leader_since: leader_since.unwrap_or(record.leader_epoch),
             unknown: unknown.clone(),
         });
-        let old = topic.partitions.get(index).cloned();
         partition
             .check(old.as_deref())
             .map_err(|reason| inconsistent(format!("partition {}-{index}: {reason}", topic.name)))?;

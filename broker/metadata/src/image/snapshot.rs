@@ -203,6 +203,7 @@ pub(crate) fn partition_record(topic_id: &Bytes, partition: i32, image: &Partiti
         last_known_isr: image.last_known_isr.iter().map(last_known_record).collect(),
         doubted: image.doubted.iter().map(doubted_record).collect(),
         unclean_epoch: Some(image.unclean_epoch).filter(|epoch| *epoch != image.leader_epoch),
+        leader_since: Some(image.leader_since).filter(|epoch| *epoch != image.leader_epoch),
     });
     Record { unknown: image.unknown.clone(), ..record }
 }

@@ -353,6 +353,7 @@ fn record() -> impl Strategy<Value = Record> {
                         .map(|id| DoubtedReplicaRecord { broker_id: id, unconfirmed_since: (id > 2).then_some(7) })
                         .collect(),
                     unclean_epoch: (bits & 2 == 0).then_some(epoch / 2),
+                    leader_since: (bits & 4 == 0).then_some(epoch / 3),
                     leader_epoch: epoch,
                     partition_epoch: epoch,
                     isr,

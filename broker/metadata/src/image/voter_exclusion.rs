@@ -72,6 +72,7 @@ impl Image {
                 changed.last_known_isr.clear();
                 changed.leader_epoch = changed.leader_epoch.saturating_add(PARTITION_EPOCH_JUMP);
                 changed.unclean_epoch = changed.leader_epoch;
+                changed.leader_since = changed.leader_epoch;
                 changed.partition_epoch = changed.partition_epoch.saturating_add(PARTITION_EPOCH_JUMP);
                 let key = TopicIdPartition { topic: id, partition: index as i32 };
                 self.indexes.update(key, Some(&before), Some(partition));

@@ -51,6 +51,10 @@ pub struct PartitionRecord {
     /// of this record.
     #[prost(int32, optional, tag = "15")]
     pub unclean_epoch: Option<i32>,
+    /// The leader epoch in which the leader last changed. If it is absent, it is the leader epoch of this record. Only the first
+    /// record of a partition needs it, as in a snapshot, since the image derives it from the later records.
+    #[prost(int32, optional, tag = "16")]
+    pub leader_since: Option<i32>,
 }
 
 /// A replica whose volume is, or may be, an older copy.

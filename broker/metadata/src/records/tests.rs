@@ -65,6 +65,7 @@ fn one_of_each() -> Vec<Record> {
             }],
             doubted: vec![DoubtedReplicaRecord { broker_id: 2, unconfirmed_since: Some(98) }],
             unclean_epoch: Some(0),
+            leader_since: Some(3),
         }
         .into(),
         RemoveTopicRecord { id: id(3) }.into(),

@@ -17,7 +17,6 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use odradek_metadata::MAX_BATCH_BYTES;
-use odradek_model::BrokerId;
 use odradek_net::peer_auth::AuthenticatedPeer;
 use odradek_net::{CloseReason, ConnectionContext, EncodedResponse, RequestOutcome, StartedRequest};
 use odradek_peers::PRIVATE_LISTENER;
@@ -89,7 +88,7 @@ fn begin(dispatcher: &Dispatcher, frame: Bytes, peer: &ConnectionContext) -> Res
         PrivateApiKey::ConfirmLeadership => leadership::confirm(dispatcher.broker(), request),
         PrivateApiKey::FindTransactions => find_transactions(dispatcher, request),
         PrivateApiKey::ConsumerLag => answer_lag(dispatcher, request),
-        PrivateApiKey::ShareCalls => answer_share_calls(dispatcher, request, sender.broker.broker_id),
+        PrivateApiKey::ShareCalls => answer_share_calls(dispatcher, request),
         PrivateApiKey::ReadReplica => read_replica(dispatcher, request),
         PrivateApiKey::ReadTieredState => read_tiered_state(dispatcher, request),
         PrivateApiKey::BackupStep => answer_backup_step(dispatcher, request),
@@ -192,16 +191,12 @@ fn answer_lag(dispatcher: &Dispatcher, request: PrivateRequest<'_>) -> Result<St
     })))
 }
 
-fn answer_share_calls(
-    dispatcher: &Dispatcher,
-    request: PrivateRequest<'_>,
-    sender: BrokerId,
-) -> Result<StartedRequest, CloseReason> {
+fn answer_share_calls(dispatcher: &Dispatcher, request: PrivateRequest<'_>) -> Result<StartedRequest, CloseReason> {
     let header = request.header;
     let request: ShareCallsRequest = request.body()?;
     let broker = Arc::clone(dispatcher.broker());
     Ok(StartedRequest::Pending(Box::pin(async move {
-        let response = calls::answer_all(&broker.queues, sender, request).await;
+        let response = calls::answer_all(&broker.queues, request).await;
         reply(header, &response).map_or_else(RequestOutcome::Close, RequestOutcome::Reply)
     })))
 }

@@ -60,7 +60,7 @@ async fn execute_once_for(queues: &Queues, account: &Account, key: &ShareKey, op
     let to = leader_of(&queues.replicas.image(), CoordinatorKind::Share, &key.coordinator_key())
         .ok_or(StateError::Unavailable)?;
     let result = if to == queues.replicas.id {
-        queues.coordinators.execute(account, key.clone(), operation.clone()).await
+        execute_locally(queues, account, key.clone(), operation.clone()).await
     } else {
         let call = ShareCall { group_account: account.name().map(Into::into), ..encode_operation(key, operation) };
         let answer = send(queues, to, call).await.ok_or(StateError::Unavailable)?;
@@ -68,6 +68,32 @@ async fn execute_once_for(queues: &Queues, account: &Account, key: &ShareKey, op
     };
     // One of the two brokers has older metadata.
     result.map_err(|error| if error == StateError::UnknownPartition { StateError::Unavailable } else { error })
+}
+
+/// Runs an operation on this broker's coordinator.
+pub(super) async fn execute_locally(
+    queues: &Queues,
+    account: &Account,
+    key: ShareKey,
+    operation: Operation,
+) -> StateResult {
+    if let Operation::Write { writer, .. } = &operation
+        && is_deposed(queues, key.partition, writer.leader_epoch)
+    {
+        return Err(StateError::FencedLeaderEpoch);
+    }
+    queues.coordinators.execute(account, key, operation).await
+}
+
+/// Whether the broker that led the partition in `epoch` has lost the leadership since, even if it leads again now. It may have been
+/// fenced and have missed a change of the group's settings, so its writes must end even before a successor loads the state.
+fn is_deposed(queues: &Queues, key: TopicIdPartition, epoch: LeaderEpoch) -> bool {
+    // This rule would hide nearly every write that the bug accepts.
+    if odradek_model::Planted::default().has(odradek_share_state::PlantedBug::OldLeaderWriteAccepted) {
+        return false;
+    }
+    let image = queues.replicas.image();
+    image.partition(key).is_some_and(|partition| partition.leader_since > epoch)
 }
 
 /// One attempt for all partitions that need the topic at the same time.

@@ -8,12 +8,13 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use odradek_metadata::BrokerState;
+use odradek_metadata::records::PartitionRecord;
 use odradek_model::{BrokerId, BrokerIncarnation, DirectoryId};
 use odradek_net::ConnectionContext;
 use odradek_net::peer_auth::AuthenticatedPeer;
 use odradek_peers::{PRIVATE_LISTENER, PeerLane, PeerTransport, ResponseFrame};
-use odradek_server::queues::client::{initialize, load};
-use odradek_share_state::{StartAt, Writer};
+use odradek_server::queues::client::{execute, initialize, load};
+use odradek_share_state::{Operation, StartAt, StateChange, StateError, Writer};
 use odradek_wire::ErrorCode;
 use odradek_wire::private::{ShareCall, ShareCallsRequest, ShareWriter};
 use tokio::time::timeout;
@@ -70,5 +71,37 @@ async fn a_deposed_leader_stores_nothing_even_before_its_successor_loads_the_que
     assert_eq!(write(1).await, 0);
     cluster.reassign(&[1]);
     assert_eq!(write(2).await, ErrorCode::FencedLeaderEpoch.code());
+    cluster.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_leader_that_is_elected_again_stores_nothing_from_its_earlier_leadership() {
+    let cluster = with_coordinator(&[0, 1]);
+    let broker = cluster.broker(0);
+    initialize(&broker.queues, key(), 1, StartAt::Earliest).await.unwrap();
+    let writer = load(&broker.queues, key(), cluster.shared.partition().leader_epoch).await.unwrap().writer;
+    let write = async |sequence| {
+        let operation = Operation::Write { writer, sequence, change: StateChange::default() };
+        execute(&broker.queues, key(), operation).await.err()
+    };
+    let elect = |leader: i32| {
+        let partition = cluster.shared.partition();
+        cluster.shared.add(&[PartitionRecord {
+            topic_id: Bytes::copy_from_slice(KEY.topic.0.as_bytes()),
+            replicas: vec![0, 1],
+            isr: vec![0, 1],
+            leader,
+            leader_epoch: partition.leader_epoch + 1,
+            partition_epoch: partition.partition_epoch + 1,
+            ..PartitionRecord::default()
+        }
+        .into()]);
+    };
+    elect(0);
+    elect(0);
+    assert_eq!(write(1).await, None, "only the epoch has changed");
+    elect(1);
+    elect(0);
+    assert_eq!(write(2).await, Some(StateError::FencedLeaderEpoch));
     cluster.stop().await;
 }

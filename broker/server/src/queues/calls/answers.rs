@@ -4,17 +4,18 @@ use std::sync::Arc;
 
 use odradek_coordinator::journal_partition;
 use odradek_groups::GroupError;
-use odradek_model::{Account, BrokerId, LeaderEpoch, Offset, SHARE_STATE_TOPIC, Timestamp, TopicIdPartition};
+use odradek_model::{Account, Offset, SHARE_STATE_TOPIC, Timestamp, TopicIdPartition};
 use odradek_partition::{Isolation, OffsetSpec, PartitionView};
 use odradek_peers::PeerLane;
 use odradek_replication_tasks::Replica;
-use odradek_share_state::{Operation, ShareKey, StateError};
+use odradek_share_state::ShareKey;
 use odradek_tiering_tasks::reads::TimeQuery;
 use odradek_wire::ErrorCode;
 use odradek_wire::private::{ShareAnswer, ShareCall, ShareCallsRequest, ShareCallsResponse, ShareWriter};
 
 use crate::queues::Queues;
 use crate::queues::client::encoding::{decode_operation, encode_log, encode_result, key_of};
+use crate::queues::client::execute_locally;
 use crate::queues::{leader, log_epochs};
 use crate::tiered_reader::RemoteSearch;
 
@@ -31,11 +32,7 @@ pub(super) fn lane_of(call: &ShareCall) -> PeerLane {
 }
 
 /// Answers another broker. The response does not wait long for a partition that commits nothing.
-pub(crate) async fn answer_all(
-    queues: &Arc<Queues>,
-    sender: BrokerId,
-    request: ShareCallsRequest,
-) -> ShareCallsResponse {
+pub(crate) async fn answer_all(queues: &Arc<Queues>, request: ShareCallsRequest) -> ShareCallsResponse {
     let journals = queues.replicas.image().topic(SHARE_STATE_TOPIC).map_or(1, |topic| topic.partitions.len());
     let (topic, journals) = (Arc::<str>::from(SHARE_STATE_TOPIC), i32::try_from(journals).unwrap_or(i32::MAX));
     let awaited = |call: &ShareCall| {
@@ -49,7 +46,7 @@ pub(crate) async fn answer_all(
     let answers = queues.incoming.run(calls.iter().map(awaited).collect(), |index| {
         let (queues, call) = (Arc::clone(queues), std::mem::take(&mut calls[index]));
         async move {
-            let answer = answer(&queues, sender, call).await;
+            let answer = answer(&queues, call).await;
             let is_success = answer.error_code == ErrorCode::None.code();
             (answer, is_success)
         }
@@ -59,7 +56,7 @@ pub(crate) async fn answer_all(
 }
 
 /// The caller needs a deadline.
-pub(super) async fn answer(queues: &Arc<Queues>, sender: BrokerId, call: ShareCall) -> ShareAnswer {
+pub(super) async fn answer(queues: &Arc<Queues>, call: ShareCall) -> ShareAnswer {
     let key = key_of(&call);
     let answer = match call.kind {
         ShareCall::CLAMP_OFFSET => {
@@ -93,28 +90,14 @@ pub(super) async fn answer(queues: &Arc<Queues>, sender: BrokerId, call: ShareCa
             Err(_) => Err(ErrorCode::CoordinatorNotAvailable),
         },
         _ => match decode_operation(&call) {
-            Some(Operation::Write { writer, .. }) if is_deposed(queues, key.partition, sender, writer.leader_epoch) => {
-                Ok(encode_result(&Err(StateError::FencedLeaderEpoch)))
-            }
             Some(operation) => {
                 let account = Account::from_name(call.group_account.as_deref());
-                Ok(encode_result(&queues.coordinators.execute(&account, key, operation).await))
+                Ok(encode_result(&execute_locally(queues, &account, key, operation).await))
             }
             None => Err(ErrorCode::InvalidRequest),
         },
     };
     answer.unwrap_or_else(failed)
-}
-
-/// Whether the broker that led the partition in `epoch` has lost the leadership since. It may have been fenced and have missed
-/// a change of the group's settings, so its writes must end even before a successor loads the state.
-fn is_deposed(queues: &Queues, key: TopicIdPartition, broker: BrokerId, epoch: LeaderEpoch) -> bool {
-    // This rule would hide nearly every write that the bug accepts.
-    if odradek_model::Planted::default().has(odradek_share_state::PlantedBug::OldLeaderWriteAccepted) {
-        return false;
-    }
-    let image = queues.replicas.image();
-    image.partition(key).is_some_and(|partition| partition.leader_epoch > epoch && partition.leader != Some(broker))
 }
 
 fn led_replica(queues: &Queues, partition: TopicIdPartition) -> Option<(Arc<Replica>, PartitionView)> {

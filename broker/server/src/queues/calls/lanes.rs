@@ -43,7 +43,7 @@ pub(crate) async fn run(queues: Arc<Queues>, mut queue: mpsc::Receiver<QueuedCal
             let _ = sender.try_send(queued);
         } else if tasks.len() < MAX_QUEUED_CALLS {
             tasks.spawn(async move {
-                if let Ok(answered) = timeout(TIMEOUT, answer(&queues, queues.replicas.id, queued.call)).await {
+                if let Ok(answered) = timeout(TIMEOUT, answer(&queues, queued.call)).await {
                     let _ = queued.answer.send(answered);
                 }
             });
