@@ -97,28 +97,33 @@ impl Cluster {
     /// An offset that is not below the end of the committed metadata. Every majority of the voters stores all committed
     /// records. The controller's word would not do, since a controller may have been replaced without knowing it.
     async fn read_metadata_end(&self) -> Result<Offset, String> {
-        let (status, applied_end) = (self.controller.status().borrow().clone(), self.image().end_offset());
-        let (others, needed) = voters_to_ask(&status, self.broker_id).ok_or("the voters are not known yet")?;
-        if others.is_empty() {
+        let (status, image) = (self.controller.status().borrow().clone(), self.image());
+        let (voters, needed) = voters_to_ask(&status, self.broker_id).ok_or("the voters are not known yet")?;
+        if voters.is_empty() {
             return Ok(status.log_end);
         }
-        let (sender, mut log_ends) = mpsc::channel(others.len());
-        for voter in others {
+        let (unfenced, applied_end) = (self.unfenced_peers(&image), image.end_offset());
+        drop(image);
+        let asked: BTreeSet<BrokerId> = unfenced.iter().chain(&voters).copied().collect();
+        let (sender, mut log_ends) = mpsc::channel(asked.len());
+        for broker in asked {
             let (peers, sender) = (Arc::clone(&self.peers), sender.clone());
             // The slower requests run to their end, since cancelling one would close its connection.
             self.failure.spawn(&self.runtime, "request for the end of the metadata", async move {
-                // A voter with a shorter log may have lost records that it has acknowledged.
-                if let Ok(response) = ask(&peers, voter, 0).await
+                // A broker with a shorter log may have lost records that it has acknowledged.
+                if let Ok(response) = ask(&peers, broker, 0).await
                     && response.metadata_log_end >= applied_end
                 {
-                    _ = sender.try_send(response.metadata_log_end);
+                    _ = sender.try_send((broker, response.metadata_log_end));
                 }
             });
         }
         drop(sender);
-        let mut end = status.log_end;
-        for _ in 0..needed {
-            end = end.max(log_ends.recv().await.ok_or("no majority of the voters responds")?);
+        let (mut end, mut responded) = (status.log_end, BTreeSet::new());
+        while let Some(reason) = missing_majority(&responded, &voters, needed, &unfenced) {
+            let (broker, log_end) = log_ends.recv().await.ok_or(reason)?;
+            responded.insert(broker);
+            end = end.max(log_end);
         }
         Ok(end)
     }
@@ -155,6 +160,23 @@ fn voters_to_ask(status: &ControllerStatus, local: BrokerId) -> Option<(Vec<Brok
     Some((others, voters.len() / 2 + usize::from(!voters.contains(&local))))
 }
 
+/// Why the brokers that have `responded` are not enough. They must include `needed` of the other `voters`. The voters may have changed
+/// since this broker read the Lease, so they must also form, with this broker, a majority of the brokers that are not fenced.
+fn missing_majority(
+    responded: &BTreeSet<BrokerId>,
+    voters: &[BrokerId],
+    needed: usize,
+    unfenced_peers: &BTreeSet<BrokerId>,
+) -> Option<&'static str> {
+    if voters.iter().filter(|&voter| responded.contains(voter)).count() < needed {
+        Some("no majority of the voters responds")
+    } else if responded.intersection(unfenced_peers).count() < unfenced_peers.len().div_ceil(2) {
+        Some("no majority of the unfenced brokers responds")
+    } else {
+        None
+    }
+}
+
 /// Waits until the broker has applied the metadata below `end`. Fails at the deadline, or once the broker is fenced.
 async fn await_broker(
     peers: Arc<Peers>,
@@ -182,6 +204,19 @@ async fn ask(peers: &Peers, broker: BrokerId, metadata_end: Offset) -> Result<Co
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn former_voters_that_are_cut_off_with_a_minority_confirm_nothing() {
+        let ids = |ids: &[i32]| ids.iter().copied().map(BrokerId).collect::<BTreeSet<_>>();
+        // Broker 4 has last read the Lease when broker 0 was the only voter.
+        let missing =
+            |responded: &[i32], unfenced: &[i32]| missing_majority(&ids(responded), &[BrokerId(0)], 1, &ids(unfenced));
+        assert_eq!(missing(&[0], &[0, 1, 2, 3]), Some("no majority of the unfenced brokers responds"));
+        assert_eq!(missing(&[0], &[0, 1, 2]), Some("no majority of the unfenced brokers responds"));
+        assert_eq!(missing(&[1, 2, 3], &[0, 1, 2, 3]), Some("no majority of the voters responds"));
+        assert_eq!(missing(&[0, 3], &[0, 1, 2, 3]), None);
+        assert_eq!(missing(&[0], &[0, 1]), None);
+    }
 
     #[test]
     fn only_a_broker_that_is_certainly_the_sole_voter_asks_nobody() {
