@@ -12,9 +12,10 @@ use std::time::Duration;
 use odradek_model::{MonotonicTime, Timestamp};
 use odradek_platform::clock::Clock;
 use odradek_platform::threads::on_blocking_thread;
+use odradek_replication::ReplicaTask;
 use tokio_util::sync::CancellationToken;
 
-use crate::replicas::{DeletionHold, Replicas};
+use crate::replicas::Replicas;
 use crate::replication::ResponseFuture;
 
 /// How long after the start of a catch-up a deletion may begin. A catch-up normally takes a round trip, so this only stops a
@@ -71,23 +72,19 @@ impl DeletionGate {
                 if self.failed_attempts.swap(0, Ordering::Relaxed) >= MAX_FAILED_ATTEMPTS {
                     tracing::info!("the metadata is current again; resuming retention and compaction");
                 }
-                *self.replicas.deletion_hold.lock() = None;
+                self.replicas.stalls.lock().unblock(ReplicaTask::Retention);
                 return permit;
             };
             let failed_attempts = self.failed_attempts.fetch_add(1, Ordering::Relaxed).saturating_add(1);
             if failed_attempts == MAX_FAILED_ATTEMPTS {
                 tracing::warn!(%reason, "cannot confirm that the metadata is current; pausing retention and compaction");
             }
-            self.note_hold(reason);
+            let cause = format!(
+                "the broker deletes and compacts nothing until it can confirm that its settings are current, but {reason}"
+            );
+            self.replicas.block_task(ReplicaTask::Retention, cause);
             tokio::time::sleep(RETRY_BACK_OFF).await;
         }
-    }
-
-    fn note_hold(&self, reason: String) {
-        let now = self.replicas.clock.monotonic();
-        let mut hold = self.replicas.deletion_hold.lock();
-        let since = hold.as_ref().map_or(now, |hold| hold.since);
-        *hold = Some(DeletionHold { since, reason });
     }
 
     /// Applies retention periodically, with a pause before each run, until `stopping`.

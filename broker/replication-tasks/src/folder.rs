@@ -50,6 +50,8 @@ const CLEAN_SHUTDOWN_FILE: &str = ".kafka_cleanshutdown";
 /// The name of that marker from a start until a registration. It keeps the broker epoch of the clean stop for the controller,
 /// even if the start is interrupted. It says nothing about the files, since a starting process already writes metadata.
 const CLEAN_SHUTDOWN_AT_START_FILE: &str = "clean-shutdown-at-start";
+/// The two copies of the data directory's identity. A broker writes them only when it starts.
+const IDENTITY_FILES: [&str; 2] = ["odradek-meta.json", "odradek-meta.copy.json"];
 /// Maximum size of the marker, which holds a version and a number.
 const MAX_CLEAN_SHUTDOWN_BYTES: usize = 1024;
 /// The metadata log grows by at least this much before a snapshot replaces it, however small the image is.
@@ -74,6 +76,8 @@ pub struct ReplicaFolder {
     offsets_reserve: Arc<VolumeReserve>,
     /// See [`Self::max_replicas`].
     max_replicas: Option<u64>,
+    /// Whether the directory had an identity when it was opened.
+    had_identity: bool,
     /// Whether the last run stopped cleanly.
     had_clean_shutdown: bool,
     /// The broker epoch of the last clean stop, if no process has opened the logs since.
@@ -225,6 +229,7 @@ impl ReplicaFolder {
         let (writes_survived, unstored_boot_id) = (had_clean_shutdown, Mutex::default());
         Ok(Self {
             volume: LogVolume::open(Arc::clone(&disk), &path, had_clean_shutdown)?,
+            had_identity: disk.exists(&path.join(IDENTITY_FILES[0]))?,
             disk,
             path,
             cache,
@@ -442,6 +447,13 @@ impl ReplicaFolder {
     /// The path of the folder.
     pub fn path(&self) -> &Path {
         &self.path
+    }
+
+    /// Whether the directory has lost its identity since it was opened. Open files keep working after they were deleted, so
+    /// nothing else may show this until the next start.
+    pub(crate) fn was_emptied(&self) -> bool {
+        self.had_identity
+            && IDENTITY_FILES.iter().all(|name| self.disk.exists(&self.path.join(name)).is_ok_and(|exists| !exists))
     }
 
     /// The size and the free space of the folder's volume.

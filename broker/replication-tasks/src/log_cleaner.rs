@@ -104,13 +104,21 @@ impl CleanerTask {
         }
     }
 
+    /// Runs a step of the pass over `replica`, or the search for the next log. A step that hangs holds up all logs.
     async fn run_blocking<T: Send + 'static>(
         &mut self,
+        replica: Option<&Replica>,
         step: impl FnOnce(&mut LogCleaner, &Replicas) -> T + Send + 'static,
     ) -> T {
+        let cause = replica.map_or_else(
+            || "an operation on the volume has not returned while the cleaner chooses a log".to_owned(),
+            |replica| format!("an operation on the log of {}-{} has not returned", replica.topic, replica.index),
+        );
+        self.replicas.block_task(ReplicaTask::Compaction, cause);
         let (mut cleaner, replicas) = (std::mem::take(&mut self.cleaner), Arc::clone(&self.replicas));
         let (done, cleaner) = on_blocking_thread(move || (step(&mut cleaner, &replicas), cleaner)).await;
         self.cleaner = cleaner;
+        self.replicas.stalls.lock().unblock(ReplicaTask::Compaction);
         done
     }
 
@@ -120,7 +128,7 @@ impl CleanerTask {
             self.cleaner.retry(key);
         }
         let (compaction, survey) = self
-            .run_blocking(move |cleaner, mut replicas| {
+            .run_blocking(None, move |cleaner, mut replicas| {
                 if !permit.is_valid(&*replicas.clock) {
                     return None;
                 }
@@ -170,7 +178,7 @@ impl CleanerTask {
             }
             let progress;
             (progress, compaction) = self
-                .run_blocking(move |cleaner, mut replicas| {
+                .run_blocking(Some(&*replica), move |cleaner, mut replicas| {
                     let progress = cleaner.run_step(&mut replicas, &mut compaction);
                     events::report(|| [ReplicaEvent::CompactionAdvanced(compaction.replica.key(), progress)]);
                     (progress, compaction)
@@ -208,6 +216,6 @@ impl CleanerTask {
         }
         tracing::debug!(topic = %replica.topic, partition = replica.index, stats = ?counted, "end of a compaction");
         // Deletes the temporary files of an interrupted pass.
-        on_blocking_thread(move || drop(compaction)).await;
+        self.run_blocking(Some(&*replica), move |_, _| drop(compaction)).await;
     }
 }

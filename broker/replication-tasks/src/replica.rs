@@ -20,7 +20,7 @@ mod writes;
 
 use std::collections::HashMap;
 use std::fmt;
-use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Condvar, Weak};
 
 use odradek_log::{LeaderEpochs, LogAppendInfo, LogReader, ProducerDescription};
@@ -178,6 +178,8 @@ pub struct Replica {
     watchers: Watchers,
     reader: LogReader,
     fetch_epochs: FetchEpochs,
+    /// The offsets by which this follower's last fetch was behind the leader's high watermark.
+    pub(crate) fetch_lag: AtomicI64,
     /// Whether an fsync is scheduled but has not started.
     is_flush_scheduled: AtomicBool,
     /// Whether the last flush could not open a file, or has found damage. [`Self::flush_if_due`] retries it.
@@ -213,6 +215,7 @@ impl Replica {
             traffic: TrafficCounters::default(),
             watchers: Watchers::default(),
             fetch_epochs: FetchEpochs::new(&partition.reader()),
+            fetch_lag: AtomicI64::new(0),
             reader: partition.reader(),
             partition: std::sync::Mutex::new(partition),
             is_flush_scheduled: AtomicBool::new(false),

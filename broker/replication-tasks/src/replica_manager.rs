@@ -53,8 +53,8 @@ const FLUSH_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// A file is closed after one to two of these intervals without use. By then Linux has written its pages
 /// (`vm.dirty_expire_centisecs`).
 const IDLE_FILE_INTERVAL: Duration = Duration::from_secs(30);
-/// How often the broker looks whether a person has deleted directories that were set aside.
-const SET_ASIDE_CHECK_INTERVAL: Duration = Duration::from_secs(10);
+/// How often the broker checks whether a person has deleted directories that were set aside, or emptied the data directory.
+const DIRECTORY_CHECK_INTERVAL: Duration = Duration::from_secs(10);
 /// Back-off after the directories of deleted partitions could not be removed for lack of open files.
 const REMOVAL_BACK_OFF: Duration = Duration::from_secs(5);
 /// Attempts of that removal, which take a day. A broker that lacks open files for longer needs a restart anyway.
@@ -297,8 +297,14 @@ impl ReplicaManager {
                 tracing::warn!(%error, "cannot write the recovery point checkpoint; retrying later");
             }
         });
-        self.schedule(tasks, stopping, SET_ASIDE_CHECK_INTERVAL, |replicas| replicas.folder.refresh_set_aside());
-        self.schedule(tasks, stopping, self.stall_timeout() / 4, stalls::watch_followers);
+        self.schedule(tasks, stopping, DIRECTORY_CHECK_INTERVAL, |replicas| {
+            replicas.folder.refresh_set_aside();
+            stalls::watch_data_directory(replicas);
+        });
+        let stall_timeout = self.stall_timeout();
+        self.schedule(tasks, stopping, stall_timeout / 4, move |replicas| {
+            stalls::watch_followers(replicas, stall_timeout);
+        });
         self.schedule(tasks, stopping, FLUSH_CHECK_INTERVAL, Replicas::flush_due_logs);
         // Retention also removes the expired producers.
         let mut retention_interval = every("log.retention.check.interval.ms");

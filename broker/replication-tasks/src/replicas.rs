@@ -10,7 +10,7 @@ use std::sync::atomic::{AtomicBool, AtomicU16, AtomicU64, Ordering};
 
 use odradek_disk::DiskError;
 use odradek_metadata::Image;
-use odradek_model::{BrokerId, MonotonicTime, Offset, Timestamp, TopicId, TopicIdPartition, TopicName, TopicPartition};
+use odradek_model::{BrokerId, Offset, Timestamp, TopicId, TopicIdPartition, TopicName, TopicPartition};
 use odradek_platform::clock::Clock;
 use odradek_platform::disk_threads::DiskThreads;
 use odradek_platform::simulation;
@@ -70,13 +70,6 @@ impl TopicReplicas {
     }
 }
 
-/// Since when retention and compaction wait for current metadata, and why the last attempt has failed.
-#[derive(Clone, Debug)]
-pub(crate) struct DeletionHold {
-    pub(crate) since: MonotonicTime,
-    pub(crate) reason: String,
-}
-
 /// All replicas of this broker, with what their tasks need. Lookups share a lock that only changes of topics hold
 /// exclusively.
 #[derive(Debug)]
@@ -94,8 +87,6 @@ pub struct Replicas {
     pub load: LoadMeter,
     /// The background tasks that are expected to make progress. No other lock is taken while this one is held.
     pub stalls: Mutex<Stalls>,
-    /// Set while retention and compaction wait for current metadata.
-    pub(crate) deletion_hold: Mutex<Option<DeletionHold>>,
     /// The replicas that were repaired since the log cleaner last looked for work.
     pub(crate) repaired: Mutex<BTreeSet<TopicIdPartition>>,
     maps: RwLock<Maps>,
@@ -135,7 +126,6 @@ impl Replicas {
             disk_threads,
             load,
             stalls: Mutex::default(),
-            deletion_hold: Mutex::default(),
             repaired: Mutex::default(),
             maps: RwLock::default(),
             worklists: Arc::default(),
@@ -353,6 +343,12 @@ impl Replicas {
     pub(crate) fn expect_progress(&self, key: TopicIdPartition, task: ReplicaTask, position: i64) {
         let now = self.clock.monotonic();
         self.stalls.lock().expect(key, task, position, "an operation on the volume has not returned", now);
+    }
+
+    /// Notes that a task cannot advance for any replica; see [`Stalls::block`].
+    pub(crate) fn block_task(&self, task: ReplicaTask, cause: String) {
+        let now = self.clock.monotonic();
+        self.stalls.lock().block(task, cause, now);
     }
 
     /// Applies `flush.ms`, and retries postponed flushes. Blocks.

@@ -82,5 +82,5 @@ pub use repair::{
 pub use replica_log::replica_log;
 pub use scrubber::{ScrubPosition, ScrubProgress, ScrubStep, Scrubber, ScrubberSettings};
 pub use session::{FetchMetadata, SessionError};
-pub use stalls::{ReplicaTask, Stall, Stalls};
+pub use stalls::{FollowerLag, ReplicaTask, Stall, Stalls};
 pub use throttle::Throttle;

@@ -1,12 +1,13 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Watches the followers that are not in sync, and lists the stalled tasks of all replicas (docs/protocol/replication.md,
-//! "Stalled tasks").
+//! Watches the data directory and the followers that are not in sync, and lists the stalled tasks of all replicas
+//! (docs/protocol/replication.md, "Stalled tasks").
 use std::collections::BTreeMap;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use odradek_model::Offset;
 use odradek_replication::jobs::ReplicaHandle as _;
-use odradek_replication::{ReplicaTask, Stall};
+use odradek_replication::{FollowerLag, ReplicaTask, Stall};
 
 use super::ReplicaManager;
 use crate::replica::Replica;
@@ -17,23 +18,23 @@ const MIN_STALL_TIMEOUT: Duration = Duration::from_secs(2);
 /// A person should learn of a stall within minutes, however long followers may lag.
 const MAX_STALL_TIMEOUT: Duration = Duration::from_mins(3);
 
+const FENCED: &str = "the broker is fenced or shutting down, so its replicas cannot become in-sync";
+const THROTTLED: &str = "the replica is throttled (follower.replication.throttled.rate)";
+
 impl ReplicaManager {
     /// The tasks that have made no progress for too long. Does no I/O.
     pub fn stalls(&self) -> Vec<Stall> {
         let (timeout_ms, now) = (self.stall_timeout().as_millis() as i64, self.replicas.clock.monotonic());
-        let mut stalls = self.replicas.stalls.lock().stalled(timeout_ms, now);
-        let hold = self.replicas.deletion_hold.lock().clone();
-        if let Some(hold) = hold.filter(|hold| now.millis_since(hold.since) >= timeout_ms) {
-            let description = format!(
-                "retention and compaction have made no progress for {} s: the broker cannot confirm that its settings \
-                 are current, because {}",
-                now.millis_since(hold.since) / 1000,
-                hold.reason
-            );
-            let task = ReplicaTask::Retention;
+        let (mut stalls, blocked) = {
+            let stalls = self.replicas.stalls.lock();
+            (stalls.stalled(timeout_ms, now), stalls.blocked(timeout_ms, now))
+        };
+        for (task, description) in blocked {
             stalls.retain(|stall| stall.task != task);
             for replica in self.replicas.all() {
-                stalls.push(Stall { key: replica.key(), task, description: description.clone() });
+                if task != ReplicaTask::Compaction || replica.settings().cleanup.compact {
+                    stalls.push(Stall { key: replica.key(), task, description: description.clone() });
+                }
             }
         }
         stalls
@@ -45,9 +46,23 @@ impl ReplicaManager {
     }
 }
 
+/// Reports a data directory that was emptied while the broker was running. Blocks.
+pub(super) fn watch_data_directory(replicas: &Replicas) {
+    if replicas.folder.was_emptied() {
+        let cause = format!(
+            "the data directory {} was emptied or unmounted while the broker was running; move its replicas to other \
+             brokers before it restarts, because records in deleted files are lost then",
+            replicas.folder.path().display()
+        );
+        replicas.block_task(ReplicaTask::Verification, cause);
+    } else {
+        replicas.stalls.lock().unblock(ReplicaTask::Verification);
+    }
+}
+
 /// Expects progress from each follower outside the ISR, and forgets the tasks of replicas that have left this broker. It
 /// relies on the metadata and not on the fetchers, so it also finds a follower that no fetcher serves.
-pub(super) fn watch_followers(replicas: &Replicas) {
+pub(super) fn watch_followers(replicas: &Replicas, timeout: Duration) {
     let (image, id) = (replicas.image(), replicas.id);
     let lagging =
         image.partitions_on(id).filter(|(_, _, partition)| partition.leader.is_some() && !partition.isr.contains(&id));
@@ -58,16 +73,29 @@ pub(super) fn watch_followers(replicas: &Replicas) {
         ReplicaTask::Replication => lagging.contains_key(&key),
         _ => image.partition(key).is_some_and(|partition| partition.replicas.contains(&id)),
     });
-    for (key, (log_end, situation)) in lagging {
+    for (key, (log_end, situation, lag)) in lagging {
         stalls.expect(key, ReplicaTask::Replication, log_end, situation, now);
+        stalls.note_lag(key, lag, timeout.as_millis() as i64, now);
     }
 }
 
-/// The log end of a follower, and what it waits for.
-fn describe_follower(replicas: &Replicas, replica: Option<&Replica>) -> (Offset, &'static str) {
-    let Some(replica) = replica else { return (-1, "the broker has not been able to open the log") };
+/// The log end of a follower, what it waits for, and its lag. The followers of a restore cannot become in-sync before it ends, so
+/// their lag does not count.
+fn describe_follower(replicas: &Replicas, replica: Option<&Replica>) -> (Offset, &'static str, Option<FollowerLag>) {
+    let Some(replica) = replica else { return (-1, "the broker has not been able to open the log", None) };
     let is_fenced = replicas.image().broker(replicas.id).is_none_or(|broker| !broker.is_active());
     let is_throttled = replica.settings().follower_throttled.contains(replica.index, replicas.id);
+    let offsets = replica.fetch_lag.load(Ordering::Relaxed);
+    let cause = if is_fenced {
+        FENCED
+    } else if offsets == 0 {
+        "the replica has all committed records, but the leader and the controller have not added it to the in-sync replicas"
+    } else if is_throttled {
+        THROTTLED
+    } else {
+        "producers write at least as fast as the replica copies; check the network, the volumes and \
+         leader.replication.throttled.rate"
+    };
     replica.inspect(|partition| {
         let situation = if partition.is_offline() {
             "the replica is offline after a failure"
@@ -78,12 +106,12 @@ fn describe_follower(replicas: &Replicas, replica: Option<&Replica>) -> (Offset,
         } else if partition.is_restoring() {
             "the partition's restore from the bucket is not complete"
         } else if is_fenced {
-            "the broker is fenced or shutting down, so its replicas cannot become in-sync"
+            FENCED
         } else if is_throttled {
-            "the replica is throttled (follower.replication.throttled.rate)"
+            THROTTLED
         } else {
             "the leader has neither sent records nor added the replica to the in-sync replicas"
         };
-        (partition.log_end_offset(), situation)
+        (partition.log_end_offset(), situation, (!partition.is_restoring()).then_some(FollowerLag { offsets, cause }))
     })
 }

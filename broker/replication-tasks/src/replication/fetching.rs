@@ -3,6 +3,7 @@
 //! replicas, and report each outcome to the fetcher.
 use std::collections::{BTreeMap, HashMap};
 use std::pin::pin;
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -302,11 +303,12 @@ impl FetchRound<'_> {
             Some(ErrorCode::None) if diverging.epoch >= 0 || diverging.end_offset >= 0 => {
                 LeaderFetchResponse::Diverging { epoch: diverging.epoch, end_offset: diverging.end_offset }
             }
-            Some(ErrorCode::None) => LeaderFetchResponse::Records {
-                records,
-                high_watermark: data.high_watermark,
-                log_start_offset: data.log_start_offset,
-            },
+            Some(ErrorCode::None) => {
+                let high_watermark = data.high_watermark;
+                let lag = high_watermark.saturating_sub(request.plan.fetch_offset).max(0);
+                replica.fetch_lag.store(lag, Ordering::Relaxed);
+                LeaderFetchResponse::Records { records, high_watermark, log_start_offset: data.log_start_offset }
+            }
             Some(ErrorCode::OffsetOutOfRange) => LeaderFetchResponse::OutOfRange,
             Some(ErrorCode::FencedLeaderEpoch) => LeaderFetchResponse::Fenced,
             Some(ErrorCode::OffsetMovedToTieredStorage) => {

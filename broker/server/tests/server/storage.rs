@@ -5,6 +5,7 @@ mod checkpoints;
 mod damage;
 mod full_volume;
 mod many_partitions;
+mod stalls;
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
