@@ -335,6 +335,7 @@ fn event_type(condition: &Condition, was_available: bool) -> Option<EventType> {
         (restore::CONDITION, "False") if matches!(&*condition.reason, restore::BLOCKED | restore::IGNORED) => {
             Some(EventType::Warning)
         }
+        ("Available", "True") if condition.reason == findings::TASKS_STALLED => Some(EventType::Warning),
         // A new load balancer takes minutes.
         ("Ready" | "Available" | "Paused" | TIERED_STORAGE_READY | backup::CONDITION | restore::CONDITION, "True")
         | ("ListenersReady" | restore::CONDITION, "False") => Some(EventType::Normal),

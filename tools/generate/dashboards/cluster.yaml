@@ -232,6 +232,11 @@ rows:
     queries:
     - legend: "{{state}}"
       expr: sum by (state) (odradek_damaged_replicas{$scope})
+  - title: Stalled tasks
+    description: Replicas whose background task makes no progress. `odradek health` names the partitions and the cause.
+    queries:
+    - legend: "{{task}}"
+      expr: sum by (task) (odradek_stalled_tasks{$scope})
   - title: Repairs
     description: Repairs since each broker started. Replace a volume on which damage returns.
     queries:

@@ -19,6 +19,9 @@ pub const TRUNCATION_REFUSED: &str = "TruncationRefused";
 /// Type of the condition about directories that a broker has set aside, for example because their topics are unknown.
 pub const DIRECTORIES_SET_ASIDE: &str = "DirectoriesSetAside";
 
+/// Reason of `Available` while clients can use the cluster, but background tasks of replicas make no progress.
+pub const TASKS_STALLED: &str = "TasksStalled";
+
 /// Number of brokers that a message names, each with one example. An example usually has less than 200 characters, and at most
 /// [`MAX_EXAMPLE_LENGTH`], so the next step at the end of the message always fits into its 2,048 characters.
 const MAX_NAMED_BROKERS: usize = 3;
@@ -79,6 +82,25 @@ pub(super) fn leaderless_cause(view: &ClusterView) -> Option<String> {
         "the controller then elects a leader by itself"
     };
     (!causes.is_empty()).then(|| format!("; for {name}, {}; {step}", causes.join(", ")))
+}
+
+/// The stalled tasks and the next step, as a continuation of the message of `Available`. `None` if there are none.
+pub(super) fn stalled_tasks(findings: &BTreeMap<i32, LogDirFindings>) -> Option<String> {
+    let found = by_broker(findings, |found| {
+        let (first, count) = (found.stalled.first.first()?, found.stalled.count);
+        let noun = if count == 1 { "task" } else { "tasks" };
+        let first = format!("{}-{}: {}", first.topic, first.partition_index, without_durations(&first.detail));
+        Some(format!("{count} stalled {noun} ({})", example(&first, count)))
+    })?;
+    Some(format!("; {found}; see docs/guides/alerts.md#odradektaskstalled"))
+}
+
+/// Turns `A for 70 s: B (3 s ago)` into `A: B`. Each reconciliation would otherwise write another status.
+fn without_durations(detail: &str) -> String {
+    let detail =
+        detail.strip_suffix(" s ago)").and_then(|rest| rest.rsplit_once(" (")).map_or(detail, |(text, _)| text);
+    let parts = detail.split_once(" s: ").and_then(|(head, cause)| Some((head.rsplit_once(" for ")?.0, cause)));
+    parts.map_or_else(|| detail.to_owned(), |(problem, cause)| format!("{problem}: {cause}"))
 }
 
 fn unrepaired(findings: &BTreeMap<i32, LogDirFindings>) -> Option<NewCondition> {
@@ -204,6 +226,25 @@ mod tests {
         assert_eq!(
             cause(Some(LeaderlessView { down: vec![2], older_copies: vec![0], ..LeaderlessView::default() })).unwrap(),
             "; for orders-3, broker 2 is down, broker 0 runs on an older copy of its volume; start the brokers that are down"
+        );
+    }
+
+    #[test]
+    fn stalled_tasks_are_named_with_their_cause_but_without_durations() {
+        let message = |count, detail: &str| {
+            let found = LogDirFindings { stalled: affected(count, detail), ..LogDirFindings::default() };
+            stalled_tasks(&BTreeMap::from([(0, LogDirFindings::default()), (2, found)])).unwrap()
+        };
+        assert_eq!(stalled_tasks(&BTreeMap::from([(0, LogDirFindings::default())])), None);
+        assert_eq!(
+            message(1, "retention has made no progress for 70 s: no space (os error 28) (3 s ago)"),
+            "; broker 2 has 1 stalled task (orders-3: retention has made no progress: no space (os error 28)); see \
+             docs/guides/alerts.md#odradektaskstalled"
+        );
+        let lagging = message(2, "replication has not gained on the leader for 120 s: throttled");
+        assert!(
+            lagging.contains("(such as orders-3: replication has not gained on the leader: throttled)"),
+            "{lagging}"
         );
     }
 

@@ -336,6 +336,8 @@ fn available(report: &ReconcileReport) -> NewCondition {
         let (listed, cause) = (&view.leaderless_partitions, findings::leaderless_cause(view).unwrap_or_default());
         return partitions("PartitionsOffline", "have no leader", counts.leaderless, listed, &cause);
     }
+    let stalls = findings::stalled_tasks(&report.findings);
+    let (reason, cause) = stalls.as_deref().map_or(("PartitionsOnline", ""), |cause| (findings::TASKS_STALLED, cause));
     if counts.under_min_in_sync > 0 {
         let listed = &view.under_min_in_sync_partitions;
         return partitions(
@@ -343,10 +345,10 @@ fn available(report: &ReconcileReport) -> NewCondition {
             "have fewer in-sync replicas than min.insync.replicas",
             counts.under_min_in_sync,
             listed,
-            "",
+            cause,
         );
     }
-    new_condition("Available", true, "PartitionsOnline", "all partitions have a leader and enough in-sync replicas")
+    new_condition("Available", true, reason, format!("all partitions have a leader and enough in-sync replicas{cause}"))
 }
 
 /// Whether clients reach the brokers. It is a part of `Ready`, without a condition of its own.
