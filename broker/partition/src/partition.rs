@@ -404,6 +404,16 @@ impl Partition {
         self.waits.len()
     }
 
+    /// Number of waiting fetches of consumers; at most [`crate::MAX_WAITS`].
+    pub fn waiting_fetches(&self) -> usize {
+        self.waits.fetches()
+    }
+
+    /// Number of waiting produces and deletions; at most [`crate::MAX_WAITS`].
+    pub fn waiting_writes(&self) -> usize {
+        self.waits.writes()
+    }
+
     /// The producers that have written to the log and have not expired. Requires that no job has the log
     /// ([`Self::is_log_taken`]).
     ///

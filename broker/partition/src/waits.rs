@@ -18,9 +18,9 @@ pub use self::wait_set::WaitToken;
 use crate::isolation::Isolation;
 
 /// Most consumers' fetches that may wait for one partition, and most produces and deletions. An entry takes some 150
-/// bytes, so this is 3 MiB. Further requests are answered at once, as after a timeout. Followers are few, and never
-/// refused.
-pub const MAX_WAITS: usize = 10_000;
+/// bytes, so this is 6 MiB. Further requests are answered at once, as after a timeout. Followers are few, and never
+/// refused. The handlers of requests divide the second half among the clients, so that no client can take all.
+pub const MAX_WAITS: usize = 20_000;
 
 /// Most appends whose sizes are remembered between the visible end and the log end. Further appends are merged into
 /// the last one, and their bytes count as visible with it: a fetch may be woken early, but never late.
@@ -38,8 +38,8 @@ pub enum Waiting {
 /// Why a request cannot wait.
 #[derive(Debug, Error, Clone, Copy, PartialEq, Eq)]
 pub enum WaitError {
-    /// [`MAX_WAITS`] requests of this kind are waiting. Answer now.
-    #[error("{MAX_WAITS} such requests wait for this partition already")]
+    /// [`MAX_WAITS`] requests of this kind are waiting, or the client has used up its allowance of them. Answer now.
+    #[error("too many such requests wait for this partition already")]
     TooMany,
 }
 
@@ -141,10 +141,20 @@ impl Waits {
         self.counts.deletions > 0
     }
 
+    /// Number of consumers' fetches that wait.
+    pub(crate) fn fetches(&self) -> usize {
+        self.counts.consumers
+    }
+
+    /// Number of produces and deletions that wait.
+    pub(crate) fn writes(&self) -> usize {
+        self.counts.produces + self.counts.deletions
+    }
+
     fn insert(&mut self, token: WaitToken, condition: Condition) -> Result<(), WaitError> {
         let waiting = match condition {
-            Condition::Visible(..) | Condition::VisibleBytes(..) => self.counts.consumers,
-            Condition::Committed(_) | Condition::Deleted(_) => self.counts.produces + self.counts.deletions,
+            Condition::Visible(..) | Condition::VisibleBytes(..) => self.fetches(),
+            Condition::Committed(_) | Condition::Deleted(_) => self.writes(),
             Condition::Appended(_) => 0,
         };
         if waiting >= MAX_WAITS {

@@ -38,8 +38,8 @@
 //! - `refused_batches` keeps a producer's later batches from overtaking a rejected one.
 //! - [`client_quotas`] throttles the clients that exceed their quotas.
 //! - [`request_limits`] holds the limits that all clients share: [`fetch_limits`] for waiting fetches, `request_memory` for
-//!   the size of one request and its response, `request_threads` for expensive requests, and `producer_limit` for the
-//!   producer state of each account.
+//!   the size of one request and its response, `request_threads` for expensive requests, `producer_limit` for the
+//!   producer state of each account, and `wait_limit` for the requests that wait for the same partition.
 //!
 //! # Used by handlers and parts
 //!
@@ -87,5 +87,6 @@ mod shared_responses;
 mod tiered_reader;
 mod topic_creation;
 pub mod transactions;
+mod wait_limit;
 
 pub use odradek_status_api::RestoreView;

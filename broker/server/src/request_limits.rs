@@ -16,6 +16,7 @@ use crate::producer_limit::ProducerLimit;
 use crate::refused_batches::RefusedBatches;
 use crate::request_memory::RequestMemory;
 use crate::request_threads::RequestThreads;
+use crate::wait_limit::WaitLimit;
 
 /// The limits of one broker.
 #[derive(Debug)]
@@ -26,6 +27,8 @@ pub struct RequestLimits {
     pub time_lookups: Arc<Turns<Flow>>,
     /// The memory of waiting fetches, and the files that their responses keep open.
     pub(crate) fetches: FetchLimits,
+    /// The requests that wait for the same partition.
+    pub(crate) waits: WaitLimit,
     /// The producer state that each account adds.
     pub(crate) producers: ProducerLimit,
     /// The threads for expensive requests of clients.
@@ -44,6 +47,7 @@ impl RequestLimits {
             reads,
             time_lookups: Turns::new(1),
             fetches,
+            waits: WaitLimit::new(),
             producers,
             threads,
             memory,

@@ -2,8 +2,8 @@
 //! The values of a replica that the metrics read without taking the partition's lock.
 //!
 //! Whenever a thread releases the lock, it copies these values into atomics, so no change can be missed. Only the
-//! metrics and the load meter may use them, because the values are read one by one and need not be consistent with each
-//! other.
+//! metrics, the load meter and the limits of clients may use them, because the values are read one by one and need not be
+//! consistent with each other.
 use std::ops::{Deref, DerefMut};
 use std::sync::atomic::{AtomicBool, AtomicI32, AtomicI64, AtomicUsize, Ordering};
 use std::sync::{Condvar, MutexGuard, PoisonError};
@@ -53,6 +53,8 @@ pub(super) struct PublishedStatus {
     log_start_offset: AtomicI64,
     high_watermark: AtomicI64,
     producer_count: AtomicUsize,
+    waiting_fetches: AtomicUsize,
+    waiting_writes: AtomicUsize,
     oldest_transaction_timestamp: AtomicI64,
 }
 
@@ -66,6 +68,8 @@ impl PublishedStatus {
         let oldest_transaction = partition.oldest_transaction_timestamp().unwrap_or(NO_TIMESTAMP);
         self.oldest_transaction_timestamp.store(oldest_transaction, Ordering::Relaxed);
         self.producer_count.store(partition.producer_count(), Ordering::Relaxed);
+        self.waiting_fetches.store(partition.waiting_fetches(), Ordering::Relaxed);
+        self.waiting_writes.store(partition.waiting_writes(), Ordering::Relaxed);
         self.log_start_offset.store(partition.log_start_offset(), Ordering::Relaxed);
         self.high_watermark.store(partition.high_watermark(), Ordering::Relaxed);
         self.min_insync_replicas.store(partition.settings().min_insync_replicas, Ordering::Relaxed);
@@ -160,6 +164,16 @@ impl Replica {
     /// The number of producers with state in the log. Does not take the partition's lock.
     pub fn producer_count(&self) -> usize {
         self.status.producer_count.load(Ordering::Relaxed)
+    }
+
+    /// See [`Partition::waiting_fetches`]. Does not take the partition's lock.
+    pub fn waiting_fetches(&self) -> usize {
+        self.status.waiting_fetches.load(Ordering::Relaxed)
+    }
+
+    /// See [`Partition::waiting_writes`]. Does not take the partition's lock.
+    pub fn waiting_writes(&self) -> usize {
+        self.status.waiting_writes.load(Ordering::Relaxed)
     }
 
     /// The state for the metrics. Does not take the partition's lock.

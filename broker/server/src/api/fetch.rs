@@ -22,6 +22,7 @@ use std::time::Duration;
 use odradek_log::DiskAccess;
 use odradek_model::{BrokerId, TopicId};
 use odradek_net::direct_wake::wake_directly;
+use odradek_net::shared_limit::LimitPermit;
 use odradek_partition::WaitError;
 use odradek_replication::IncludedPartitions;
 use odradek_replication_tasks::RequestWait;
@@ -281,7 +282,8 @@ async fn wait_and_read(
     }
     let (mut waited, mut pause, mut woken_at) = (Duration::ZERO, Duration::ZERO, None);
     loop {
-        let Ok(waits) = register_waits(&fetch, &read, &notify) else {
+        let mut permits = Vec::new();
+        let Ok(waits) = register_waits(&broker, &fetch, &read, &notify, &mut permits) else {
             // Too many requests wait for the partition.
             fetch.account.back_off();
             break;
@@ -311,7 +313,7 @@ async fn wait_and_read(
         };
         let now = Instant::now();
         (waited, woken_at) = (waited + now.duration_since(waiting_since), Some(now));
-        drop(waits);
+        drop((waits, permits));
         if changes.is_none() && fetch.session.is_superseded() {
             return PreparedResponse { waited, ..without_partitions(&fetch) };
         }
@@ -326,10 +328,13 @@ async fn wait_and_read(
 
 /// Registers waits for all partitions, unless the session watches them. Returns `None` if one of them already has new
 /// records. With several partitions the sum of their bytes counts: once that is reached, one of them has its part.
+/// `permits` receives the permits for partitions that many requests wait for.
 fn register_waits(
+    broker: &Broker,
     fetch: &ResolvedFetch,
     read: &ReadResult,
     notify: &Arc<Notify>,
+    permits: &mut Vec<LimitPermit>,
 ) -> Result<Option<Vec<RequestWait>>, WaitError> {
     if fetch.session.is_watched() {
         return Ok(Some(Vec::new()));
@@ -345,6 +350,7 @@ fn register_waits(
         let Ok(replica) = &partition.replica else { continue };
         let wait = match &fetch.client {
             FetchClient::Consumer { isolation, .. } => {
+                broker.limits.waits.permit_fetch(replica, &fetch.account.flow, permits)?;
                 replica.wait_fetch(notify, partition.offset, *visible_end, missing, *isolation)?
             }
             FetchClient::Follower { .. } => {

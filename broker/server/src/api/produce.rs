@@ -9,6 +9,7 @@ use std::time::Duration;
 use odradek_log::{AppendError as LogAppendError, LogAppendInfo};
 use odradek_model::{ProducerId, ProducerIdAndEpoch, TopicId, TopicIdPartition};
 use odradek_net::direct_wake::wake_directly;
+use odradek_net::shared_limit::LimitPermit;
 use odradek_net::{CloseReason, ConnectionContext};
 use odradek_partition::{Acks, AppendError};
 use odradek_records::ProduceError;
@@ -92,6 +93,20 @@ fn keep_order(broker: &Broker, sent: SentBatch<'_>, validated: Option<&ProducedB
     if let Some(refusal) = broker.limits.refused_batches.take(sent, || broker.platform.clock.monotonic()) {
         batch.replica.add_early_refusal(refusal);
     }
+}
+
+/// Rejects a batch that would wait for its commit beyond the client's allowance. Returns the permit for the wait, if it needs
+/// one.
+fn check_wait_limit(
+    broker: &Broker,
+    connection: &ConnectionContext,
+    replica: &Replica,
+    version: i16,
+) -> Result<Option<LimitPermit>, PartitionProduceResponse> {
+    broker.limits.waits.permit_write(replica, connection).map_err(|error| {
+        replica.metrics.failed_produce_requests.inc();
+        append_failed(replica.index, version, &AppendFailure::Partition(AppendError::Wait(error)))
+    })
 }
 
 /// Rejects the batch of a new producer if its account has used up its allowance of the producer state.
@@ -226,14 +241,20 @@ fn append(validation: Validation, client: Producer, connection: &ConnectionConte
     for (topic_at, topic) in topics.into_iter().enumerate() {
         let mut partition_responses = Vec::with_capacity(topic.partition_data.len());
         for (partition_at, (data, batch)) in topic.partition_data.iter().zip(batches.by_ref()).enumerate() {
-            let batch = batch.and_then(|batch| check_producer_limit(&broker, connection, &batch).map(|()| batch));
+            let mut permit = None;
+            let batch = batch.and_then(|batch| {
+                if acks == Acks::All {
+                    permit = check_wait_limit(&broker, connection, &batch.replica, version)?;
+                }
+                check_producer_limit(&broker, connection, &batch).map(|()| batch)
+            });
             keep_order(&broker, SentBatch { connection, topic: &topic, data }, batch.as_ref().ok());
             let outcome = batch
                 .and_then(|batch| Appending::start(batch, connection, transactional_id, version, acks, now_ms, defers));
             let response = outcome.map_or_else(Some, |mut appending| {
                 let response = appending.first_result().map(|result| appending.respond(result));
                 if response.is_none() {
-                    waiting.push(Waiting { topic_at, partition_at, appending });
+                    waiting.push(Waiting { topic_at, partition_at, appending, _permit: permit });
                 }
                 response
             });
@@ -282,7 +303,7 @@ fn append(validation: Validation, client: Producer, connection: &ConnectionConte
         }
         let _counted = GaugeGuard::new(broker.metrics.waiting_produces.clone());
         let waiting_since = Instant::now();
-        for Waiting { topic_at, partition_at, mut appending } in waiting {
+        for Waiting { topic_at, partition_at, mut appending, .. } in waiting {
             let mut result = appending.result_until(waiting_since + time).await;
             if result.is_none() && (acks == Acks::Leader || !appending.replica.has_followers()) {
                 result = appending.result_until(waiting_since + SHORTEST_DISK_WAIT).await;
@@ -327,6 +348,8 @@ struct Waiting {
     topic_at: usize,
     partition_at: usize,
     appending: Appending,
+    /// Set if many batches wait for the partition.
+    _permit: Option<LimitPermit>,
 }
 
 /// Records that have their place in the log.

@@ -4,11 +4,12 @@
 
 use std::net::Ipv4Addr;
 use std::sync::Arc;
+use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
 use odradek_harness::TIMEOUT;
 use odradek_net::{Flow, RequestOutcome, Service as _, StartedRequest};
-use odradek_partition::Acks;
+use odradek_partition::{Acks, MAX_WAITS};
 use odradek_records::{BatchBuilder, BatchOptions};
 use odradek_server::dispatch::Dispatcher;
 use odradek_wire::messages::{
@@ -20,7 +21,7 @@ use tokio::time::timeout;
 
 use crate::support::requests::{batch_of, produce_by_name};
 use crate::support::{
-    Folder, ManualClock, TOPIC_ID, add_topic, answer, connection_from, decode, later, publish, start,
+    Folder, ManualClock, TOPIC_ID, add_topic, answer, connection_from, decode, later, publish, start, start_from,
 };
 
 fn list(timestamps: &[(i32, i64)]) -> ListOffsetsRequest {
@@ -123,6 +124,60 @@ async fn the_timeout_of_a_produce_is_not_for_the_disk_of_the_leader() {
     folder.gate.set(true);
     assert!(early.is_err(), "the records are not fsynced");
     assert_eq!(decode::<ProduceRequest>(waiting.await, 9).responses[0].partition_responses[0].error_code, 0);
+}
+
+/// The uncounted half of a partition's places, and half of the rest.
+const WAITS_OF_ONE_CLIENT: usize = MAX_WAITS / 2 + MAX_WAITS / 4;
+const GREEDY_CLIENT: &str = "10.0.0.1:1";
+const OTHER_CLIENT: &str = "10.0.0.2:1";
+
+fn is_pending(request: &StartedRequest) -> bool {
+    matches!(request, StartedRequest::Pending(_))
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn one_client_cannot_take_all_waiting_produces_of_a_partition() {
+    let folder = Folder::new();
+    let broker = folder.broker(ManualClock::new());
+    add_topic(&broker, "t", vec![Some(folder.replica("t", &[("flush.messages", "1")]))]);
+    let request = produce(b"x");
+    let send = |address: &str| start_from(&broker, &request, 9, &connection_from(address));
+    // No record is committed while the fsync is blocked.
+    folder.gate.set(false);
+    let greedy: Vec<_> = (0..=WAITS_OF_ONE_CLIENT).map(|_| send(GREEDY_CLIENT)).collect();
+    let (rejected, other) = (send(GREEDY_CLIENT), send(OTHER_CLIENT));
+    folder.gate.set(true);
+    assert_eq!(greedy.iter().filter(|request| is_pending(request)).count(), WAITS_OF_ONE_CLIENT);
+    for (request, code) in [(rejected, 7), (other, 0)] {
+        let outcome = timeout(TIMEOUT, request.outcome()).await.expect("the records are fsynced");
+        assert_eq!(decode::<ProduceRequest>(outcome, 9).responses[0].partition_responses[0].error_code, code);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn one_client_cannot_take_all_waiting_fetches_of_a_partition() {
+    let folder = Folder::new();
+    let broker = folder.broker(ManualClock::new());
+    let replica = folder.replica("t", &[]);
+    add_topic(&broker, "t", vec![Some(Arc::clone(&replica))]);
+    let request = FetchRequest { max_wait_ms: 300_000, min_bytes: 1, ..fetch(-1) };
+    // Each request has its own connection, so the memory for waiting fetches does not limit them.
+    let send = |address: &str| {
+        let StartedRequest::Pending(mut pending) = start_from(&broker, &request, 6, &connection_from(address)) else {
+            panic!("the partition has no records")
+        };
+        match pending.as_mut().poll(&mut Context::from_waker(Waker::noop())) {
+            Poll::Ready(outcome) => StartedRequest::Complete(outcome),
+            Poll::Pending => StartedRequest::Pending(pending),
+        }
+    };
+    let mut greedy: Vec<_> = (0..WAITS_OF_ONE_CLIENT).map(|_| send(GREEDY_CLIENT)).collect();
+    assert!(greedy.iter().all(is_pending) && !is_pending(&send(GREEDY_CLIENT)));
+    // A request that ends returns its permit.
+    drop(greedy.pop());
+    let waiting = [GREEDY_CLIENT, OTHER_CLIENT].map(send);
+    assert!(waiting.iter().all(is_pending));
+    assert_eq!(replica.waiting_fetches(), WAITS_OF_ONE_CLIENT + 1);
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -328,8 +328,11 @@ impl Pass<'_> {
         let notify = &self.subscription.notify;
         let wanted = self.missing_bytes.unwrap_or(1).div_ceil(self.fetch.partitions.len()) as u64;
         let mut waits = Vec::with_capacity(self.ends.len());
+        let mut permits = Vec::new();
+        let Fetch { session, account, .. } = self.fetch;
         for (replica, end, isolation) in self.ends.drain(..) {
-            match replica.wait_fetch(notify, end, end, wanted, isolation) {
+            let permitted = session.broker.limits.waits.permit_fetch(&replica, &account.flow, &mut permits);
+            match permitted.and_then(|()| replica.wait_fetch(notify, end, end, wanted, isolation)) {
                 Ok(Some(wait)) => waits.push(wait),
                 Ok(None) => notify.notify_one(),
                 // Too many requests wait for the partition.
