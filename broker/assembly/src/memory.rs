@@ -23,11 +23,17 @@ pub struct MemoryPlan {
     pub fetchers: usize,
     /// Maximum number of connections whose clients have not authenticated themselves.
     pub new_connections: usize,
+    /// Maximum number of connections of clients, unless `max.connections` is set.
+    pub connections: usize,
 }
 
 /// Memory of a connection during its TLS handshake: the client's messages have up to 64 KiB (`rustls` refuses longer
 /// ones).
 const HANDSHAKE_BYTES: u64 = 64 << 10;
+/// Memory of an established connection that no budget counts. The estimate for an idle one with TLS: 16 KiB for its task, its
+/// first buffer and its entry in the list of clients; 8 KiB for the keys and the state of TLS; 18 KiB for an incomplete TLS
+/// record; and 4 KiB for the kernel's socket. That leaves 18 KiB for a client's certificate or a small request.
+const CONNECTION_BYTES: u64 = 64 << 10;
 
 impl MemoryPlan {
     /// Gives an eighth of the limit to requests of clients and an eighth to reads. The rest is for the broker itself
@@ -42,6 +48,8 @@ impl MemoryPlan {
         let part = (limit / 8).clamp(MIN, MAX) as usize;
         // An eighth too, if all clients send as much as they can in their handshakes.
         let new_connections = (limit / 8 / HANDSHAKE_BYTES).clamp(256, 4096) as usize;
+        // Half, if all connections need that much. Few do, and a lower number would turn ordinary clients away.
+        let connections = usize::try_from(limit / 2 / CONNECTION_BYTES).unwrap_or(usize::MAX).max(256);
         // A quarter: a broker of three takes over half of another one's journals, and all that is loaded must still fit.
         // At least enough for one group of maximum size.
         let coordinators = usize::try_from(limit / 4).unwrap_or(usize::MAX).max(64 << 20);
@@ -58,7 +66,14 @@ impl MemoryPlan {
             tiering,
             fetchers: usize::try_from(limit / 8).unwrap_or(usize::MAX),
             new_connections,
+            connections,
         }
+    }
+
+    /// The number of connections that clients may have with this value of `max.connections`. Only the default, which means
+    /// no limit in Kafka, is replaced: an administrator may know that the connections need less memory.
+    pub(crate) fn max_connections(&self, setting: usize) -> usize {
+        if setting < i32::MAX as usize { setting } else { self.connections }
     }
 }
 
@@ -149,6 +164,13 @@ mod tests {
         let root = tree(&[("self", "4:memory:/\n"), ("fs/memory/memory.limit_in_bytes", "9223372036854771712\n")]);
         assert_eq!(cgroup_limit(&root.path().join("self"), &root.path().join("fs")), None);
         assert!(limit() > 16 << 20);
+    }
+
+    #[test]
+    fn connections_follow_from_the_memory_limit_unless_they_are_set() {
+        let connections = |mib: u64, setting: i32| MemoryPlan::from_limit(mib << 20).max_connections(setting as usize);
+        assert_eq!([1, 512, 1_280, 8_192].map(|mib| connections(mib, i32::MAX)), [256, 4_096, 10_240, 65_536]);
+        assert_eq!([1, 50_000].map(|setting| connections(512, setting)), [1, 50_000]);
     }
 
     #[test]

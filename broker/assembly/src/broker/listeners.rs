@@ -59,7 +59,8 @@ impl Listeners {
         let service = Arc::new(Dispatcher::new(Arc::clone(broker)));
         // Other brokers have connections and memory of their own, which clients cannot exhaust.
         let number = |setting: &str| usize::try_from(broker.settings.number(setting)).unwrap_or(usize::MAX);
-        let all = number("max.connections").min(process.open_files.client_connections).max(1);
+        let all =
+            process.memory.max_connections(number("max.connections")).min(process.open_files.client_connections).max(1);
         let new = process.memory.new_connections.min(all);
         let spare = process.open_files.spare_connections();
         let for_clients = ConnectionMaxima { all, spare, new, per_address: number("max.connections.per.ip") };

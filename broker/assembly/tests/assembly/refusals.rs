@@ -79,6 +79,26 @@ async fn clients_cannot_take_the_connections_of_other_brokers() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn the_memory_limit_bounds_the_connections_of_clients() {
+    let folder = tempfile::tempdir().unwrap();
+    let mut small = config(folder.path(), &[]);
+    small.memory_limit_bytes = Some(32 << 20);
+    let broker = try_start(small).await.unwrap();
+    let address = broker.address("plain").unwrap();
+    let mut clients = Vec::new();
+    for _ in 0..256 {
+        let mut client = connect(address).await;
+        assert!(client.call(MetadataRequest::default()).await.is_ok());
+        clients.push(client);
+    }
+    let mut refused = TcpStream::connect(address).await.unwrap();
+    let read = tokio::time::timeout(TIMEOUT, refused.read(&mut [0])).await.expect("the connection is closed");
+    assert_eq!(read.unwrap_or(0), 0);
+    drop(clients);
+    broker.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn unauthenticated_requests_on_the_private_listener_have_no_effect() {
     let mut cluster = Cluster::start().await;
     let (controller, _) = cluster.controller().await;

@@ -21,6 +21,8 @@ use std::time::Duration;
 
 /// Half of the open files that the broker gets.
 const MAX_CONNECTIONS: usize = 256;
+/// The part of its memory limit that a broker needs for each connection.
+const MEMORY_PER_CONNECTION: usize = 128 << 10;
 /// With this memory limit, an account has an allowance of 1,024 small segments.
 const SMALL_MEMORY_LIMIT: u64 = 8 << 20;
 /// That allowance, and a few segments for each topic.
@@ -42,27 +44,35 @@ const QUEUE_PARTITIONS: i32 = 20;
 #[serde(rename_all = "camelCase")]
 pub(crate) enum SharedResource {
     Connections,
+    /// Connections to a broker that has open files for more of them than its memory allows.
+    ConnectionMemory,
     Segments,
     GroupReports,
     QueueReports,
 }
 
 impl SharedResource {
-    pub(crate) const ALL: [(&str, Self); 4] = [
+    pub(crate) const ALL: [(&str, Self); 5] = [
         ("connections", Self::Connections),
+        ("connection-memory", Self::ConnectionMemory),
         ("segments", Self::Segments),
         ("group-reports", Self::GroupReports),
         ("queue-reports", Self::QueueReports),
     ];
 
     pub(crate) fn victims(self) -> &'static [Operation] {
-        if self == Self::Connections { Operation::WITHOUT_ACCOUNT } else { Operation::WITH_ACCOUNT }
+        match self {
+            Self::Connections | Self::ConnectionMemory => Operation::WITHOUT_ACCOUNT,
+            Self::Segments | Self::GroupReports | Self::QueueReports => Operation::WITH_ACCOUNT,
+        }
     }
 
     /// Restarts the broker with settings that let the attack take effect within seconds.
     pub(crate) fn configure(self, cluster: &mut Cluster) -> Result<()> {
         match self {
             Self::Connections => cluster.limit_open_files(2 * MAX_CONNECTIONS as u64),
+            Self::ConnectionMemory => cluster
+                .reconfigure(|config| config["memoryLimitBytes"] = json!(MAX_CONNECTIONS * MEMORY_PER_CONNECTION)),
             Self::Segments => cluster.reconfigure(|config| config["memoryLimitBytes"] = json!(SMALL_MEMORY_LIMIT)),
             Self::GroupReports | Self::QueueReports => {
                 cluster.reconfigure(|config| {
@@ -77,7 +87,7 @@ impl SharedResource {
     /// Runs after the attacker has left.
     pub(crate) fn check(self, cluster: &mut Cluster) -> Result<()> {
         match self {
-            Self::Connections => check_administrator(cluster),
+            Self::Connections | Self::ConnectionMemory => check_administrator(cluster),
             Self::Segments => {
                 check_segments(cluster, "before")?;
                 cluster.restart()?;
@@ -103,7 +113,7 @@ impl SharedResource {
 pub(super) fn use_up(resource: SharedResource) -> Start {
     Box::new(move |endpoints, _| {
         match resource {
-            SharedResource::Connections => leak_connections(endpoints.clone())?,
+            SharedResource::Connections | SharedResource::ConnectionMemory => leak_connections(endpoints.clone())?,
             SharedResource::Segments => write_tiny_segments(endpoints, Account::Member, OWN_PREFIX, 500)?,
             SharedResource::GroupReports => create_groups(endpoints, StoredState::Offsets, 1)?,
             SharedResource::QueueReports => create_groups(endpoints, StoredState::SharePartitions, QUEUE_PARTITIONS)?,
