@@ -221,7 +221,7 @@ pub(super) const SETTINGS: &[BrokerSetting] = &[
         "max.connections",
         SettingKind::int_from(1),
         "2147483647",
-        "Maximum connections of all listeners for clients.",
+        "Maximum connections of all listeners for clients. If not set, the memory limit determines it.",
     ),
     obeyed(
         "max.connections.per.ip",
