@@ -112,6 +112,16 @@ impl From<StoreUrl> for String {
     }
 }
 
+/// How an S3 server verifies that an upload has arrived intact.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum UploadChecksum {
+    /// A CRC-64/NVME in a header. It takes little processor time, but not all servers know it.
+    Crc64Nvme,
+    /// A SHA-256 in the signature of the request, which needs no checksum header.
+    Sha256,
+}
+
 /// The settings of a store. A directory uses only `url`.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]

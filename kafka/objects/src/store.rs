@@ -93,6 +93,11 @@ pub trait ObjectStore: Debug + Send + Sync + 'static {
     /// Copies the object `from` of the store at `source` to the key `to` of this store, and replaces any object with that key.
     /// The source is this store's own URL, or one that [`StoreConfig::can_copy_from`](crate::StoreConfig::can_copy_from) accepts.
     fn copy<'a>(&'a self, source: &'a StoreUrl, from: &'a str, to: &'a str) -> StoreFuture<'a, ()>;
+
+    /// One sentence for each shortcoming of the server that the adapter has found so far, and works around.
+    fn workarounds(&self) -> Vec<String> {
+        Vec::new()
+    }
 }
 
 /// Checks the range of a read for an adapter, and returns its length.

@@ -17,7 +17,7 @@ use odradek_http::{HttpClient, Url, trusting};
 use odradek_objects::StoreErrorKind::{InvalidConfig, InvalidRequest, NotFound, Unavailable};
 use odradek_objects::{
     BucketUrl, Cloud, MAX_PAGE_ITEMS, OPERATION_TIMEOUT, ObjectInfo, Page, StoreConfig, StoreFailure, StoreUrl,
-    check_deletion, check_key, check_prefix, check_range,
+    UploadChecksum, check_deletion, check_key, check_prefix, check_range,
 };
 use rustls::RootCertStore;
 use rustls::pki_types::CertificateDer;
@@ -26,6 +26,7 @@ use tokio::sync::Mutex;
 
 use crate::credentials::{AZURE_ACCOUNT, Credentials};
 use crate::failure::{self, Secrets};
+use crate::features::{Feature, MissingFeatures};
 use crate::transport::{Expected, Transport};
 
 /// Includes DNS, a proxy's tunnel and TLS. It allows for one lost DNS query, which the resolver repeats after 5 s.
@@ -45,6 +46,9 @@ pub(crate) enum Listed {
 
 pub(crate) struct Client {
     backend: Box<dyn Backend>,
+    /// If the cloud is S3, a backend that uses no [`Feature`].
+    basic_backend: Option<Box<dyn Backend>>,
+    missing: Arc<MissingFeatures>,
     url: BucketUrl,
     /// The settings of the backend, if the cloud is S3.
     s3: Option<AmazonS3Builder>,
@@ -59,6 +63,7 @@ impl Client {
         config: &StoreConfig,
         url: &BucketUrl,
         credentials: &Credentials,
+        missing: Arc<MissingFeatures>,
     ) -> Result<Self, StoreFailure> {
         config.validate().map_err(|error| InvalidConfig.because(error.to_string()))?;
         let endpoint = config.endpoint.as_deref().map(Url::parse).transpose();
@@ -70,23 +75,44 @@ impl Client {
             credentials,
             transport: Transport::new(http_client(config, credentials)?, secrets.clone()),
         };
-        let mut s3 = None;
+        let invalid = |error: object_store::Error| failure::of_library(&error, InvalidConfig, &secrets);
+        let (mut s3, mut basic_backend) = (None, None);
         let backend = match url.cloud {
             Cloud::S3 => {
-                let builder = parts.s3(config.region.as_deref());
+                let basic = parts.s3(config, UploadChecksum::Sha256).with_disable_bulk_delete(true);
+                basic_backend = Some(Box::new(basic.build().map_err(invalid)?) as Box<dyn Backend>);
+                let builder = parts.s3(config, UploadChecksum::Crc64Nvme);
                 s3 = Some(builder.clone());
                 builder.build().map(|backend| Box::new(backend) as Box<dyn Backend>)
             }
             Cloud::Google => parts.google(),
             Cloud::Azure => parts.azure(azure_account(credentials, endpoint.as_ref())?),
         };
-        let backend = backend.map_err(|error| failure::of_library(&error, InvalidConfig, &secrets))?;
-        Ok(Self { backend, url: url.clone(), s3, last_copy_source: Mutex::default(), secrets })
+        let backend = backend.map_err(invalid)?;
+        Ok(Self { backend, basic_backend, missing, url: url.clone(), s3, last_copy_source: Mutex::default(), secrets })
     }
 
     pub(crate) async fn put(&self, key: &str, payload: PutPayload) -> Result<(), StoreFailure> {
         let path = self.path(key)?;
-        self.convert(self.backend.put_opts(&path, payload, PutOptions::default()).await).map(drop)
+        let Some(basic) = self.basic_backend.as_deref() else {
+            return self.put_with(&*self.backend, &path, payload, PutOptions::default()).await;
+        };
+        // This lets the transport report a server that accepts the CRC without verifying it.
+        let mut options = PutOptions::default();
+        options.extensions.insert(Arc::clone(&self.missing));
+        let preferred = self.put_with(&*self.backend, &path, payload.clone(), options);
+        let replacement = self.put_with(basic, &path, payload, PutOptions::default());
+        self.missing.send_either(Feature::Crc, preferred, replacement).await
+    }
+
+    async fn put_with(
+        &self,
+        backend: &dyn Backend,
+        path: &Path,
+        payload: PutPayload,
+        options: PutOptions,
+    ) -> Result<(), StoreFailure> {
+        self.convert(backend.put_opts(path, payload, options).await).map(drop)
     }
 
     pub(crate) async fn get(&self, key: &str, expected: Expected) -> Result<Bytes, StoreFailure> {
@@ -150,7 +176,13 @@ impl Client {
 
     pub(crate) async fn delete(&self, keys: &[String]) -> Result<(), StoreFailure> {
         check_deletion(keys)?;
-        let mut results = self.backend.delete_stream(self.paths(keys)?);
+        let preferred = self.delete_with(&*self.backend, keys);
+        let Some(basic) = self.basic_backend.as_deref() else { return preferred.await };
+        self.missing.send_either(Feature::BulkDeletion, preferred, self.delete_with(basic, keys)).await
+    }
+
+    async fn delete_with(&self, backend: &dyn Backend, keys: &[String]) -> Result<(), StoreFailure> {
+        let mut results = backend.delete_stream(self.paths(keys)?);
         while let Some(result) = results.next().await {
             // Azure reports a missing object within its response to the batch, and Google in a response of its own.
             if !matches!(result, Err(object_store::Error::NotFound { .. }))
@@ -246,21 +278,28 @@ impl BackendParts<'_> {
         variables.filter_map(|(name, value)| Some((name.to_ascii_lowercase().parse().ok()?, value.clone()))).collect()
     }
 
-    fn s3(self, region: Option<&str>) -> AmazonS3Builder {
-        // A CRC lets the store reject a damaged upload, without the processor time of a SHA-256 of each byte.
-        let mut builder =
-            AmazonS3Builder::new().with_unsigned_payload(true).with_checksum_algorithm(Checksum::CRC64NVME);
-        for (key, value) in self.settings() {
-            builder = builder.with_config(key, value);
+    fn s3(&self, config: &StoreConfig, checksum: UploadChecksum) -> AmazonS3Builder {
+        let mut builder = AmazonS3Builder::new();
+        // The environment must not switch off the verification of uploads, or add a header that the server rejects.
+        for (key, value) in self.settings::<AmazonS3ConfigKey>() {
+            if key != AmazonS3ConfigKey::Checksum {
+                builder = builder.with_config(key, value);
+            }
         }
+        builder = match checksum {
+            UploadChecksum::Crc64Nvme => {
+                builder.with_unsigned_payload(true).with_checksum_algorithm(Checksum::CRC64NVME)
+            }
+            UploadChecksum::Sha256 => builder.with_unsigned_payload(false),
+        };
         if let Some(endpoint) = self.endpoint {
             builder = builder.with_config(AmazonS3ConfigKey::S3Endpoint, endpoint);
         }
-        if let Some(region) = region {
+        if let Some(region) = &config.region {
             builder = builder.with_region(region);
         }
         let builder = builder.with_bucket_name(self.bucket).with_client_options(ClientOptions::new());
-        builder.with_retry(no_retries()).with_http_connector(self.transport)
+        builder.with_retry(no_retries()).with_http_connector(self.transport.clone())
     }
 
     fn google(self) -> object_store::Result<Box<dyn Backend>> {
@@ -351,7 +390,8 @@ mod tests {
         };
         // TCP cannot connect to a multicast address, so the request fails at once.
         let variables = [("AWS_METADATA_ENDPOINT".to_owned(), "http://224.0.0.1".to_owned())].into();
-        let client = Client::build(&config, &url, &Credentials { variables, authorities: None }).unwrap();
+        let client =
+            Client::build(&config, &url, &Credentials { variables, authorities: None }, Arc::default()).unwrap();
         let reason = client.put("a", PutPayload::default()).await.unwrap_err().reason;
         assert!(reason.contains("workload identity") && reason.contains("224.0.0.1"), "{reason}");
         assert!(!reason.contains("through the proxy"), "{reason}");

@@ -86,6 +86,9 @@ pub(crate) fn of_response(server: &str, status: StatusCode, body: &str, secrets:
         (404, code) if MISSING_OBJECT_CODES.contains(&code) => (NotFound, ""),
         (416, "InvalidRange") => (TooShort, ""),
         (_, "NoSuchBucket" | "ContainerNotFound") => (InvalidConfig, "; create the bucket, or correct the URL"),
+        (413, _) | (_, "EntityTooLarge") => {
+            (InvalidConfig, "; let the store and any proxy accept larger requests, or lower remote.log.object.bytes")
+        }
         (401 | 403 | 407, _)
         | (
             _,
@@ -96,13 +99,31 @@ pub(crate) fn of_response(server: &str, status: StatusCode, body: &str, secrets:
             | "InvalidIdentityToken",
         ) => (Denied, "; check the credentials and their permissions"),
         (408 | 409 | 429, _)
-        | (_, "RequestTimeout" | "IncompleteBody" | "BadDigest" | "XAmzContentChecksumMismatch") => (Unavailable, ""),
+        | (
+            _,
+            "RequestTimeout"
+            | "IncompleteBody"
+            | "BadDigest"
+            | "XAmzContentChecksumMismatch"
+            | "XAmzContentSHA256Mismatch",
+        ) => (Unavailable, ""),
         (300..=499, _) => (InvalidConfig, "; check the endpoint, the region and any proxy"),
+        (501, _) => (InvalidConfig, "; the store does not implement this request"),
         _ => (Unavailable, ""),
     };
-    let mut parts = vec![format!("{server} responded with status {}", status.as_u16())];
+    let mut parts = vec![format!("{server} {}", responded_with(status.as_u16()))];
     parts.extend(code.into_iter().chain(message).map(|text| secrets.redact(&unescape(text))));
     kind.because(format!("{}{advice}", parts.join(": ").trim_end_matches('.')))
+}
+
+fn responded_with(status: u16) -> String {
+    format!("responded with status {status}")
+}
+
+/// Whether a failure from [`of_response`] has a status with which servers reject an unknown header or operation.
+pub(crate) fn may_be_unsupported(failure: &StoreFailure) -> bool {
+    failure.kind == StoreErrorKind::InvalidConfig
+        && [400, 405, 501].into_iter().any(|status| failure.reason.contains(&responded_with(status)))
 }
 
 /// Finds the transport's failure within an error of `object_store`. The library's own errors get the kind `otherwise`.

@@ -20,6 +20,7 @@ use tracing::info;
 
 use crate::client::{Client, Listed};
 use crate::credentials::Credentials;
+use crate::features::MissingFeatures;
 use crate::transport::Expected;
 
 /// The longest pauses before the retries. These cover a closed connection or a single overloaded server. Callers handle
@@ -34,6 +35,7 @@ const RELOAD_INTERVAL: Duration = Duration::from_secs(1);
 pub struct CloudStore {
     config: Arc<StoreConfig>,
     current: Arc<Mutex<Option<Current>>>,
+    missing: Arc<MissingFeatures>,
 }
 
 struct Current {
@@ -45,7 +47,7 @@ struct Current {
 impl CloudStore {
     /// Does no I/O and cannot fail. If a setting or a credential is wrong, each operation returns an error that says so.
     pub fn new(config: StoreConfig) -> Self {
-        Self { config: Arc::new(config), current: Arc::default() }
+        Self { config: Arc::new(config), current: Arc::default(), missing: Arc::default() }
     }
 
     async fn client(&self) -> Result<Arc<Client>, StoreFailure> {
@@ -53,9 +55,9 @@ impl CloudStore {
         if let Some(fresh) = current.as_ref().filter(|current| current.read_at.elapsed() < RELOAD_INTERVAL) {
             return Ok(Arc::clone(&fresh.client));
         }
-        let config = Arc::clone(&self.config);
+        let (config, missing) = (Arc::clone(&self.config), Arc::clone(&self.missing));
         // The thread holds the lock, so a mount that hangs takes only one thread.
-        let reloaded = tokio::task::spawn_blocking(move || reload(&config, &mut current)).await;
+        let reloaded = tokio::task::spawn_blocking(move || reload(&config, missing, &mut current)).await;
         reloaded.unwrap_or_else(|_| Err(Unavailable.because("the reading of the credentials was interrupted")))
     }
 
@@ -98,7 +100,11 @@ fn with_jitter(longest_ms: u64) -> Duration {
 
 /// Keeps the client with its connections and tokens unless the credentials have changed. Wrong credentials are an error
 /// even if the old ones still work, so that the mistake shows before the next restart.
-fn reload(config: &StoreConfig, current: &mut Option<Current>) -> Result<Arc<Client>, StoreFailure> {
+fn reload(
+    config: &StoreConfig,
+    missing: Arc<MissingFeatures>,
+    current: &mut Option<Current>,
+) -> Result<Arc<Client>, StoreFailure> {
     let StoreUrl::Bucket(url) = &config.url else {
         return Err(InvalidConfig.because("the URL of a cloud store must begin with s3://, gs:// or az://"));
     };
@@ -111,7 +117,7 @@ fn reload(config: &StoreConfig, current: &mut Option<Current>) -> Result<Arc<Cli
     if Credentials::read(config, url.cloud)? != credentials {
         return Err(Unavailable.because("the credentials changed while they were read"));
     }
-    let client = Arc::new(Client::build(config, url, &credentials)?);
+    let client = Arc::new(Client::build(config, url, &credentials, missing)?);
     if current.replace(Current { client: Arc::clone(&client), credentials, read_at: Instant::now() }).is_some() {
         info!(store = %config.url, "credentials or CAs of the object store changed; using the new ones");
     }
@@ -172,6 +178,10 @@ impl ObjectStore for CloudStore {
         self.run(Operation::Copy, to, move |client| async move {
             client.copy(source, from, to).await.map_err(|failure| failure.while_copying(source, from))
         })
+    }
+
+    fn workarounds(&self) -> Vec<String> {
+        self.missing.replacements()
     }
 }
 

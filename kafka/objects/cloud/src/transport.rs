@@ -2,6 +2,7 @@
 //! Sends the requests of `object_store` with our HTTP client, and checks the responses before the library parses them.
 use std::fmt;
 use std::ops::Range;
+use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -13,6 +14,8 @@ use odradek_objects::{MAX_READ_BYTES, OPERATION_TIMEOUT, StoreFailure};
 use tokio::time::timeout;
 
 use crate::failure::{self, MISSING_OBJECT_CODES, Secrets, element};
+use crate::features::{Feature, MissingFeatures};
+use crate::listing::without_foreign_entries;
 
 /// The largest response that is no object: a listing of 1,000 keys, each with 1 KiB and up to 3 KiB of properties.
 const MAX_DOCUMENT_BYTES: usize = 4 << 20;
@@ -22,6 +25,8 @@ const MAX_ERROR_BYTES: usize = 64 << 10;
 const SILENCE_TIMEOUT: Duration = Duration::from_secs(15);
 /// A metadata server is on the same machine. Outside of a cloud, its address often does not respond at all.
 const METADATA_CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
+/// A server that has verified this checksum of an upload repeats it in its response.
+const CRC_HEADER: &str = "x-amz-checksum-crc64nvme";
 
 /// An extension of a GET request that says what its response must contain.
 #[derive(Clone, Debug)]
@@ -79,7 +84,18 @@ impl Transport {
         let (status, headers) = (pending.status(), pending.headers().clone());
         if !status.is_success() {
             let body = read_body(&mut pending, MAX_ERROR_BYTES).await?.unwrap_or_default();
-            return Err(self.rejection(request, status, &String::from_utf8_lossy(&body)));
+            let mut failure = self.rejection(request, status, &String::from_utf8_lossy(&body));
+            // Amazon's redirection to another region names that region only in a header.
+            if let Some(region) = header(&headers, "x-amz-bucket-region").filter(|_| status.is_redirection()) {
+                failure.reason = format!("{failure}; the bucket is in the region {}", self.secrets.redact(region));
+            }
+            return Err(failure);
+        }
+        if let Some(missing) = request.extensions().get::<Arc<MissingFeatures>>()
+            && request.headers().contains_key(CRC_HEADER)
+            && !headers.contains_key(CRC_HEADER)
+        {
+            missing.insert(Feature::Crc);
         }
         let body = match request.extensions().get::<Expected>() {
             Some(Expected::Range(range)) => read_range(&mut pending, range).await?,
@@ -87,11 +103,12 @@ impl Transport {
                 let max_bytes = max_bytes.min(MAX_READ_BYTES as usize);
                 read_body(&mut pending, max_bytes).await?.ok_or_else(|| StoreFailure::too_large(max_bytes))?
             }
-            Some(Expected::Listing) | None => {
+            expected @ (Some(Expected::Listing) | None) => {
                 let body =
                     read_body(&mut pending, MAX_DOCUMENT_BYTES).await?.ok_or_else(|| unusable("is too large"))?;
-                self.check_document(request, status, &headers, &String::from_utf8_lossy(&body))?;
-                body
+                let text = String::from_utf8_lossy(&body).into_owned();
+                self.check_document(request, status, &headers, &text)?;
+                if expected.is_some() { without_foreign_entries(&text).into_bytes() } else { body }
             }
         };
         let mut response = HttpResponse::new(body.into());
@@ -130,6 +147,10 @@ impl Transport {
             let is_listing = element(body, "IsTruncated") == Some("false")
                 || element(body, "NextContinuationToken").is_some_and(|token| !token.is_empty())
                 || body.contains("</EnumerationResults>");
+            if !is_listing && element(body, "IsTruncated") == Some("true") {
+                return Err(Unavailable
+                    .because("the listing has no token for its next page; the store has to support ListObjectsV2"));
+            }
             if !is_listing {
                 return Err(unusable("is not a complete listing"));
             }

@@ -3,6 +3,7 @@
 #![allow(clippy::unwrap_used, reason = "any error fails the test")]
 
 mod contract;
+mod differences;
 mod responses;
 mod scripted_server;
 mod servers;

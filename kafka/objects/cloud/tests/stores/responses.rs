@@ -12,7 +12,7 @@ use crate::scripted_server::{HOST, SECRET, ScriptedServer, response};
 
 const SCHEMES: [&str; 3] = ["s3", "gs", "az"];
 
-fn error(status: u16, code: &str, message: &str) -> String {
+pub(crate) fn error(status: u16, code: &str, message: &str) -> String {
     response(status, "", &format!("<Error><Code>{code}</Code><Message>{message}</Message></Error>"))
 }
 
