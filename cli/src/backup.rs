@@ -2,14 +2,12 @@
 //! `odradek backup`: lists, describes and verifies the backups in a bucket. It needs no broker, and only reads the bucket.
 mod report;
 
-use std::path::PathBuf;
 use std::process::ExitCode;
 
 use anyhow::{Context as _, Result, ensure};
 use clap::{Args, Subcommand};
 use odradek_admin::position::now_ms;
 use odradek_assembly::backups::{BackupError, Backups, RestoreChoice};
-use odradek_assembly::config::{StoreConfig, StoreUrl};
 use odradek_assembly::open_backups;
 use odradek_model::ClusterId;
 use parking_lot::Mutex;
@@ -17,6 +15,7 @@ use parking_lot::Mutex;
 use crate::next_steps;
 use crate::output::{self, Output, UsageError};
 use crate::progress::Progress;
+use crate::store_options::StoreOptions;
 use report::{Description, Snapshot, Verification};
 
 /// Exit code for a backup that is damaged or too old. Code 1 only says that the backup could not be checked.
@@ -73,17 +72,8 @@ enum Command {
 
 #[derive(Debug, Args)]
 struct Source {
-    /// The cluster's bucket: `s3://BUCKET/PREFIX`, or a URL with `gs://`, `az://` or `file://`.
-    url: StoreUrl,
-    /// Server of the bucket, such as `http://localhost:9000` for MinIO; by default the cloud's own server.
-    #[arg(long, value_name = "URL")]
-    endpoint: Option<String>,
-    /// Region of an S3 bucket; by default `AWS_REGION`, or us-east-1.
-    #[arg(long, value_name = "NAME")]
-    region: Option<String>,
-    /// A PEM file with CAs to trust in addition to the system's.
-    #[arg(long, value_name = "FILE")]
-    ca_file: Option<PathBuf>,
+    #[command(flatten)]
+    store: StoreOptions,
     /// Id of the cluster, if the bucket contains several.
     #[arg(long, value_name = "ID", allow_hyphen_values = true, value_parser = ClusterId::new)]
     cluster_id: Option<ClusterId>,
@@ -94,8 +84,7 @@ struct Source {
 
 pub(crate) async fn run(arguments: Arguments) -> Result<ExitCode> {
     let (Command::List(source) | Command::Describe(source) | Command::Verify { source, .. }) = &arguments.command;
-    let (endpoint, region, ca_file) = (source.endpoint.clone(), source.region.clone(), source.ca_file.clone());
-    let store = StoreConfig { endpoint, region, ca_file, ..StoreConfig::new(source.url.clone()) };
+    let store = source.store.config();
     store.validate().map_err(|error| UsageError(error.to_string()))?;
     let backups = open_backups(&store)?;
     let choice =

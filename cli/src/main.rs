@@ -44,6 +44,7 @@ mod settings;
 #[cfg(test)]
 mod shown_commands;
 mod status;
+mod store_options;
 mod tiered_storage;
 mod top;
 mod topic;

@@ -44,6 +44,16 @@ pub struct TieredStorage {
     #[schemars(length(max = 63), regex(pattern = r"^[A-Za-z0-9][-A-Za-z0-9_.]*$"))]
     pub region: Option<String>,
 
+    /// Where requests to an S3 server name the bucket: path, which is the default, or virtual-hosted for a server that wants
+    /// the bucket in the host name. In both cases, endpoint does not include the bucket.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub addressing_style: Option<AddressingStyle>,
+
+    /// Checksum with which an S3 server verifies uploads. By default the brokers use crc64nvme, and change to sha256 if the
+    /// server rejects or ignores it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub checksum: Option<UploadChecksum>,
+
     /// Secret with the credentials, such as AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, GOOGLE_SERVICE_ACCOUNT_KEY, or
     /// AZURE_STORAGE_ACCOUNT_KEY. A change of its content needs no restart. Without a Secret, the brokers use the workload
     /// identity that template.serviceAccount sets up.
@@ -82,6 +92,26 @@ impl TieredStorage {
     pub fn secrets(&self) -> impl Iterator<Item = &String> {
         self.credentials_secret.iter().chain(&self.ca_secret)
     }
+}
+
+/// Where a request to an S3 server names the bucket.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "kebab-case")]
+pub enum AddressingStyle {
+    /// At the beginning of the path.
+    Path,
+    /// At the beginning of the host name.
+    VirtualHosted,
+}
+
+/// How an S3 server verifies that an upload has arrived intact.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "lowercase")]
+pub enum UploadChecksum {
+    /// A CRC-64/NVME in a header, which takes little processor time.
+    Crc64Nvme,
+    /// A SHA-256 in the signature of the request, which needs no checksum header.
+    Sha256,
 }
 
 /// The backup from which a new Cluster is restored.
@@ -124,6 +154,11 @@ pub struct RestoreFrom {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 63), regex(pattern = r"^[A-Za-z0-9][-A-Za-z0-9_.]*$"))]
     pub region: Option<String>,
+
+    /// Where requests to the backup's S3 server name the bucket. Defaults to tieredStorage.addressingStyle if both buckets
+    /// have the same endpoint.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub addressing_style: Option<AddressingStyle>,
 
     /// Secret with credentials that may read and list the backup. Defaults to tieredStorage.credentialsSecret. With another
     /// Secret, the store cannot copy the objects itself, so all records pass through a broker.

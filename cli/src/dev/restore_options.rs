@@ -5,6 +5,7 @@ use clap::Args;
 use odradek_assembly::backups::RestoreChoice;
 use odradek_assembly::config::{RestoreFrom, StoreConfig, StoreUrl, TieredStorage};
 use odradek_model::ClusterId;
+use odradek_objects::AddressingStyle;
 
 use crate::output::UsageError;
 
@@ -20,6 +21,9 @@ pub(super) struct RestoreOptions {
     /// Region of the backup's S3 bucket; by default `AWS_REGION`, or us-east-1.
     #[arg(long, value_name = "NAME", requires = "restore_from")]
     restore_region: Option<String>,
+    /// Where requests to the backup's S3 server name the bucket: `path` (the default), or `virtual-hosted`.
+    #[arg(long, value_name = "STYLE", requires = "restore_from")]
+    restore_addressing_style: Option<AddressingStyle>,
     /// Id of the cluster to restore, if the bucket contains several.
     #[arg(long, value_name = "ID", requires = "restore_from", allow_hyphen_values = true, value_parser = ClusterId::new)]
     restore_cluster_id: Option<ClusterId>,
@@ -40,7 +44,12 @@ impl RestoreOptions {
     pub(super) fn source(&self, brokers: usize) -> Result<Option<RestoreFrom>> {
         let Some(url) = &self.restore_from else { return Ok(None) };
         let (endpoint, region) = (self.restore_endpoint.clone(), self.restore_region.clone());
-        let store = StoreConfig { endpoint, region, ..StoreConfig::new(url.clone()) };
+        let store = StoreConfig {
+            endpoint,
+            region,
+            addressing_style: self.restore_addressing_style,
+            ..StoreConfig::new(url.clone())
+        };
         store.validate().map_err(|error| UsageError(format!("--restore-from: {error}")))?;
         let choice = RestoreChoice {
             cluster_id: self.restore_cluster_id.clone(),

@@ -11,6 +11,7 @@ use clap::Args;
 use odradek_assembly::config::{self, BrokerSettings, StoreConfig, StoreUrl};
 use odradek_assembly::{find_other_format, open_backups};
 use odradek_model::TIERED_STORAGE_ENABLE;
+use odradek_objects::AddressingStyle;
 
 use super::PRIVATE_MODE;
 use crate::output::UsageError;
@@ -49,6 +50,9 @@ pub(super) struct TieredStorageOptions {
     /// Region of an S3 bucket; by default `AWS_REGION`, or us-east-1.
     #[arg(long = "tiered-storage-region", value_name = "NAME", requires = "tiered_storage")]
     region: Option<String>,
+    /// Where requests to an S3 server name the bucket: `path` (the default), or `virtual-hosted` for the host name.
+    #[arg(long = "tiered-storage-addressing-style", value_name = "STYLE", requires = "tiered_storage")]
+    addressing_style: Option<AddressingStyle>,
     /// Also back up the topics that are not tiered to the bucket, so that --restore-from brings back the whole cluster.
     #[arg(long)]
     pub(super) all_topics: bool,
@@ -93,7 +97,12 @@ impl TieredStorageOptions {
     }
 
     fn given_store(&self, url: &StoreUrl) -> StoreConfig {
-        StoreConfig { endpoint: self.endpoint.clone(), region: self.region.clone(), ..StoreConfig::new(url.clone()) }
+        StoreConfig {
+            endpoint: self.endpoint.clone(),
+            region: self.region.clone(),
+            addressing_style: self.addressing_style,
+            ..StoreConfig::new(url.clone())
+        }
     }
 }
 

@@ -112,6 +112,28 @@ impl From<StoreUrl> for String {
     }
 }
 
+/// Where a request to an S3 server names the bucket.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum AddressingStyle {
+    /// `https://SERVER/BUCKET/KEY`.
+    Path,
+    /// `https://BUCKET.SERVER/KEY`.
+    VirtualHosted,
+}
+
+impl FromStr for AddressingStyle {
+    type Err = InvalidConfig;
+
+    fn from_str(text: &str) -> Result<Self, InvalidConfig> {
+        match text {
+            "path" => Ok(Self::Path),
+            "virtual-hosted" => Ok(Self::VirtualHosted),
+            _ => Err(InvalidConfig("the addressing style must be path or virtual-hosted")),
+        }
+    }
+}
+
 /// How an S3 server verifies that an upload has arrived intact.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
@@ -120,6 +142,18 @@ pub enum UploadChecksum {
     Crc64Nvme,
     /// A SHA-256 in the signature of the request, which needs no checksum header.
     Sha256,
+}
+
+impl FromStr for UploadChecksum {
+    type Err = InvalidConfig;
+
+    fn from_str(text: &str) -> Result<Self, InvalidConfig> {
+        match text {
+            "crc64nvme" => Ok(Self::Crc64Nvme),
+            "sha256" => Ok(Self::Sha256),
+            _ => Err(InvalidConfig("the checksum must be crc64nvme or sha256")),
+        }
+    }
 }
 
 /// The settings of a store. A directory uses only `url`.
@@ -135,6 +169,12 @@ pub struct StoreConfig {
     /// The region of an S3 bucket. The default is `AWS_REGION` of the environment, or else `us-east-1`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub region: Option<String>,
+    /// Where requests to an S3 server name the bucket. The default is the path.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub addressing_style: Option<AddressingStyle>,
+    /// The checksum of uploads to an S3 server. The default is the CRC if the server verifies it, and otherwise SHA-256.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub checksum: Option<UploadChecksum>,
     /// A directory with one file for each credential, such as a mounted Secret. Changes take effect without a restart.
     /// Without the directory, credentials come from the environment or from workload identity.
     ///
@@ -156,7 +196,16 @@ pub struct StoreConfig {
 impl StoreConfig {
     /// The default settings for a URL.
     pub fn new(url: StoreUrl) -> Self {
-        Self { url, endpoint: None, region: None, credentials_directory: None, ca_file: None, proxy: None }
+        Self {
+            url,
+            endpoint: None,
+            region: None,
+            addressing_style: None,
+            checksum: None,
+            credentials_directory: None,
+            ca_file: None,
+            proxy: None,
+        }
     }
 
     /// Whether this store can [copy](crate::ObjectStore::copy) the objects of `source` by itself. Otherwise the caller has to

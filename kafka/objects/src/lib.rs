@@ -18,7 +18,7 @@ mod key;
 mod memory;
 mod store;
 
-pub use config::{BucketUrl, Cloud, InvalidConfig, StoreConfig, StoreUrl, UploadChecksum};
+pub use config::{AddressingStyle, BucketUrl, Cloud, InvalidConfig, StoreConfig, StoreUrl, UploadChecksum};
 pub use directory::DirectoryStore;
 pub use error::{Operation, StoreError, StoreErrorKind, StoreFailure};
 pub use key::{check_key, check_prefix};

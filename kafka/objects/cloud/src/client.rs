@@ -16,8 +16,8 @@ use object_store::{ClientOptions, CopyOptions, GetOptions, GetRange, PutOptions,
 use odradek_http::{HttpClient, Url, trusting};
 use odradek_objects::StoreErrorKind::{InvalidConfig, InvalidRequest, NotFound, Unavailable};
 use odradek_objects::{
-    BucketUrl, Cloud, MAX_PAGE_ITEMS, OPERATION_TIMEOUT, ObjectInfo, Page, StoreConfig, StoreFailure, StoreUrl,
-    UploadChecksum, check_deletion, check_key, check_prefix, check_range,
+    AddressingStyle, BucketUrl, Cloud, MAX_PAGE_ITEMS, OPERATION_TIMEOUT, ObjectInfo, Page, StoreConfig, StoreFailure,
+    StoreUrl, UploadChecksum, check_deletion, check_key, check_prefix, check_range,
 };
 use rustls::RootCertStore;
 use rustls::pki_types::CertificateDer;
@@ -49,6 +49,8 @@ pub(crate) struct Client {
     /// If the cloud is S3, a backend that uses no [`Feature`].
     basic_backend: Option<Box<dyn Backend>>,
     missing: Arc<MissingFeatures>,
+    /// Whether the settings leave the choice of the checksum to this client.
+    detects_checksum: bool,
     url: BucketUrl,
     /// The settings of the backend, if the cloud is S3.
     s3: Option<AmazonS3Builder>,
@@ -79,9 +81,9 @@ impl Client {
         let (mut s3, mut basic_backend) = (None, None);
         let backend = match url.cloud {
             Cloud::S3 => {
-                let basic = parts.s3(config, UploadChecksum::Sha256).with_disable_bulk_delete(true);
+                let basic = parts.s3(config, UploadChecksum::Sha256)?.with_disable_bulk_delete(true);
                 basic_backend = Some(Box::new(basic.build().map_err(invalid)?) as Box<dyn Backend>);
-                let builder = parts.s3(config, UploadChecksum::Crc64Nvme);
+                let builder = parts.s3(config, config.checksum.unwrap_or(UploadChecksum::Crc64Nvme))?;
                 s3 = Some(builder.clone());
                 builder.build().map(|backend| Box::new(backend) as Box<dyn Backend>)
             }
@@ -89,12 +91,21 @@ impl Client {
             Cloud::Azure => parts.azure(azure_account(credentials, endpoint.as_ref())?),
         };
         let backend = backend.map_err(invalid)?;
-        Ok(Self { backend, basic_backend, missing, url: url.clone(), s3, last_copy_source: Mutex::default(), secrets })
+        Ok(Self {
+            backend,
+            basic_backend,
+            missing,
+            detects_checksum: config.checksum.is_none(),
+            url: url.clone(),
+            s3,
+            last_copy_source: Mutex::default(),
+            secrets,
+        })
     }
 
     pub(crate) async fn put(&self, key: &str, payload: PutPayload) -> Result<(), StoreFailure> {
         let path = self.path(key)?;
-        let Some(basic) = self.basic_backend.as_deref() else {
+        let Some(basic) = self.basic_backend.as_deref().filter(|_| self.detects_checksum) else {
             return self.put_with(&*self.backend, &path, payload, PutOptions::default()).await;
         };
         // This lets the transport report a server that accepts the CRC without verifying it.
@@ -250,10 +261,37 @@ fn object_path(url: &BucketUrl, key: &str) -> Result<Path, StoreFailure> {
     Path::parse(format!("{}{key}", url.prefix)).map_err(|error| InvalidConfig.because(error.to_string()))
 }
 
+/// The endpoint from our settings or from the environment.
+fn s3_endpoint(builder: &AmazonS3Builder) -> Option<String> {
+    let specific = builder.get_config_value(&AmazonS3ConfigKey::S3Endpoint);
+    specific.or_else(|| builder.get_config_value(&AmazonS3ConfigKey::Endpoint))
+}
+
+/// For the virtual-hosted style, the library expects an endpoint whose host already begins with the bucket.
+fn with_addressing_style(
+    builder: AmazonS3Builder,
+    style: AddressingStyle,
+    bucket: &str,
+) -> Result<AmazonS3Builder, StoreFailure> {
+    let is_hosted = style == AddressingStyle::VirtualHosted;
+    let builder = builder.with_virtual_hosted_style_request(is_hosted);
+    let Some(endpoint) = s3_endpoint(&builder).filter(|_| is_hosted) else { return Ok(builder) };
+    // A host name ignores case, so a capital letter would lead to another bucket.
+    if bucket.bytes().any(|byte| byte.is_ascii_uppercase())
+        || !Url::parse(&endpoint).is_ok_and(|url| url.domain().is_some())
+    {
+        return Err(InvalidConfig.because(
+            "the addressing style virtual-hosted needs a bucket name in lower case, and an endpoint with a host name",
+        ));
+    }
+    let hosted = endpoint.trim_end_matches('/').replacen("://", &format!("://{bucket}."), 1);
+    Ok(builder.with_config(AmazonS3ConfigKey::S3Endpoint, hosted))
+}
+
 /// The URL of a bucket with these settings, which the library does not expose.
 fn s3_bucket_endpoint(builder: &AmazonS3Builder, bucket: &str) -> String {
     let setting = |key: AmazonS3ConfigKey| builder.get_config_value(&key);
-    let Some(endpoint) = setting(AmazonS3ConfigKey::S3Endpoint).or_else(|| setting(AmazonS3ConfigKey::Endpoint)) else {
+    let Some(endpoint) = s3_endpoint(builder) else {
         let region = setting(AmazonS3ConfigKey::Region);
         return format!("https://s3.{}.amazonaws.com/{bucket}", region.as_deref().unwrap_or("us-east-1"));
     };
@@ -278,7 +316,7 @@ impl BackendParts<'_> {
         variables.filter_map(|(name, value)| Some((name.to_ascii_lowercase().parse().ok()?, value.clone()))).collect()
     }
 
-    fn s3(&self, config: &StoreConfig, checksum: UploadChecksum) -> AmazonS3Builder {
+    fn s3(&self, config: &StoreConfig, checksum: UploadChecksum) -> Result<AmazonS3Builder, StoreFailure> {
         let mut builder = AmazonS3Builder::new();
         // The environment must not switch off the verification of uploads, or add a header that the server rejects.
         for (key, value) in self.settings::<AmazonS3ConfigKey>() {
@@ -298,8 +336,11 @@ impl BackendParts<'_> {
         if let Some(region) = &config.region {
             builder = builder.with_region(region);
         }
+        if let Some(style) = config.addressing_style {
+            builder = with_addressing_style(builder, style, self.bucket)?;
+        }
         let builder = builder.with_bucket_name(self.bucket).with_client_options(ClientOptions::new());
-        builder.with_retry(no_retries()).with_http_connector(self.transport.clone())
+        Ok(builder.with_retry(no_retries()).with_http_connector(self.transport.clone()))
     }
 
     fn google(self) -> object_store::Result<Box<dyn Backend>> {
@@ -379,6 +420,17 @@ mod tests {
         assert_eq!(s3_bucket_endpoint(&aws.clone().with_endpoint("http://store/"), "new"), "http://store/new");
         let hosted = aws.with_endpoint("http://new.store").with_virtual_hosted_style_request(true);
         assert_eq!(s3_bucket_endpoint(&hosted, "new"), "http://new.store");
+    }
+
+    #[test]
+    fn the_addressing_style_decides_where_the_bucket_is_named() {
+        let url = |endpoint: &str, style: AddressingStyle| {
+            let builder = with_addressing_style(AmazonS3Builder::new().with_endpoint(endpoint), style, "new");
+            builder.ok().map(|builder| s3_bucket_endpoint(&builder, "new"))
+        };
+        assert_eq!(url("https://store:9/", AddressingStyle::Path).unwrap(), "https://store:9/new");
+        assert_eq!(url("https://store:9/", AddressingStyle::VirtualHosted).unwrap(), "https://new.store:9");
+        assert_eq!(url("https://10.0.0.1", AddressingStyle::VirtualHosted), None);
     }
 
     #[tokio::test]

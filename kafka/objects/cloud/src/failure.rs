@@ -86,6 +86,10 @@ pub(crate) fn of_response(server: &str, status: StatusCode, body: &str, secrets:
         (404, code) if MISSING_OBJECT_CODES.contains(&code) => (NotFound, ""),
         (416, "InvalidRange") => (TooShort, ""),
         (_, "NoSuchBucket" | "ContainerNotFound") => (InvalidConfig, "; create the bucket, or correct the URL"),
+        // The codes of Alibaba, Tencent and Huawei, which come with the status 403.
+        (_, "SecondLevelDomainForbidden" | "PathStyleDomainForbidden" | "VirtualHostDomainRequired") => {
+            (InvalidConfig, "; set the addressing style to virtual-hosted")
+        }
         (413, _) | (_, "EntityTooLarge") => {
             (InvalidConfig, "; let the store and any proxy accept larger requests, or lower remote.log.object.bytes")
         }

@@ -66,6 +66,9 @@ fn with_defaults(bucket: &TieredStorage) -> Option<RestoreFrom> {
         from.endpoint = from.endpoint.or_else(|| bucket.endpoint.clone());
         from.region = from.region.or_else(|| bucket.region.clone());
     }
+    if from.endpoint == bucket.endpoint {
+        from.addressing_style = from.addressing_style.or(bucket.addressing_style);
+    }
     // The brokers let the store copy the objects only if both buckets use the same directory of credentials.
     if from.credentials_secret == bucket.credentials_secret {
         from.credentials_secret = None;

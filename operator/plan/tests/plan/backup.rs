@@ -51,6 +51,25 @@ fn only_all_topics_switches_the_backup_on() {
 }
 
 #[test]
+fn the_source_inherits_the_addressing_style_only_on_the_same_server() {
+    for (source, style) in [
+        ("url: 's3://old'", json!("virtual-hosted")),
+        ("url: 's3://old', addressingStyle: path", json!("path")),
+        ("url: 's3://old', endpoint: 'https://other'", Value::Null),
+    ] {
+        let fields = format!("addressingStyle: virtual-hosted, checksum: crc64nvme, restoreFrom: {{{source}}}");
+        let workload = first_workload(&with_bucket(&fields), &ObservedCluster::default());
+        let config = Config::parse(file_of(&workload.config_map).unwrap()).unwrap();
+        let [own, old] = [config.tiered_storage.unwrap(), config.restore_from.unwrap().store].map(|storage| {
+            let TieredStorage::Configured(store) = storage else { panic!("the file names no store") };
+            json!(store)
+        });
+        assert!(own["addressingStyle"] == "virtual-hosted" && own["checksum"] == "crc64nvme", "{own}");
+        assert_eq!(old["addressingStyle"], style, "{source}");
+    }
+}
+
+#[test]
 fn the_broker_reads_the_source_with_the_inherited_fields() {
     for (source, region, secret) in [
         ("url: 's3://old'", json!("eu"), "keys"),

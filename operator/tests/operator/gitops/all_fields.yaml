@@ -33,6 +33,8 @@ spec:
     url: s3://records/kafka/
     endpoint: https://minio.example.com:9000
     region: eu-central-1
+    addressingStyle: virtual-hosted
+    checksum: sha256
     credentialsSecret: bucket
     caSecret: company-ca
     proxy: http://proxy.example.com:3128
@@ -44,6 +46,7 @@ spec:
       acceptLoss: true
       endpoint: https://former.example.com:9000
       region: eu-west-1
+      addressingStyle: path
       credentialsSecret: former-bucket
   authorization: {type: simple, superUsers: [root, admin]}
   access:

@@ -1,7 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 //! The cloud adapter with scripted servers that differ from Amazon's.
 use odradek_objects::StoreErrorKind::{InvalidConfig, Unavailable};
-use odradek_objects::{ObjectInfo, ObjectStore as _};
+use odradek_objects::{ObjectInfo, ObjectStore as _, StoreConfig, UploadChecksum};
+use odradek_objects_cloud::CloudStore;
 
 use crate::contract::{assert_fails, chunks};
 use crate::responses::error;
@@ -52,6 +53,16 @@ async fn the_crc_is_used_only_while_the_server_confirms_it() {
 }
 
 #[tokio::test]
+async fn a_configured_checksum_is_never_replaced() {
+    for (checksum, expected) in [(UploadChecksum::Crc64Nvme, (true, false)), (UploadChecksum::Sha256, (false, true))] {
+        let server = ScriptedServer::start(|_| error(501, "NotImplemented", "")).await;
+        let store = CloudStore::new(StoreConfig { checksum: Some(checksum), ..server.config("s3") });
+        assert_fails(store.put("a", chunks("abc")).await, InvalidConfig, "NotImplemented");
+        assert_eq!(checksums(&server).await, [expected]);
+    }
+}
+
+#[tokio::test]
 async fn a_rejection_with_another_cause_changes_no_later_request() {
     let server = ScriptedServer::start(|_| error(400, "AuthorizationHeaderMalformed", "")).await;
     let store = server.store("s3");
@@ -85,6 +96,7 @@ async fn errors_say_what_to_change() {
     let old_listing = "<ListBucketResult><IsTruncated>true</IsTruncated></ListBucketResult>";
     for (reply, kind, advice) in [
         (response(301, "x-amz-bucket-region: eu-west-1\r\n", ""), InvalidConfig, "is in the region eu-west-1"),
+        (error(403, "SecondLevelDomainForbidden", ""), InvalidConfig, "virtual-hosted"),
         (response(413, "", "<html></html>"), InvalidConfig, "accept larger requests"),
         (response(200, "", old_listing), Unavailable, "ListObjectsV2"),
     ] {

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use k8s_openapi::api::core::v1::ConfigMap;
 use odradek_crds::cluster::{Listener, ListenerType};
 use odradek_crds::names;
-use odradek_crds::tiered_storage::TieredStorage;
+use odradek_crds::tiered_storage::{AddressingStyle, TieredStorage, UploadChecksum};
 use odradek_model::BACKUP_ENABLE;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
@@ -98,6 +98,10 @@ struct StoreConfig<'a> {
     #[serde(skip_serializing_if = "Option::is_none")]
     region: Option<&'a str>,
     #[serde(skip_serializing_if = "Option::is_none")]
+    addressing_style: Option<AddressingStyle>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    checksum: Option<UploadChecksum>,
+    #[serde(skip_serializing_if = "Option::is_none")]
     credentials_directory: Option<&'static str>,
     #[serde(skip_serializing_if = "Option::is_none")]
     ca_file: Option<String>,
@@ -110,6 +114,8 @@ fn store_config(spec: &TieredStorage) -> StoreConfig<'_> {
         url: &spec.url,
         endpoint: spec.endpoint.as_deref(),
         region: spec.region.as_deref(),
+        addressing_style: spec.addressing_style,
+        checksum: spec.checksum,
         credentials_directory: spec.credentials_secret.is_some().then_some(BUCKET_CREDENTIALS_FOLDER),
         ca_file: spec.ca_secret.is_some().then(|| format!("{BUCKET_CA_FOLDER}/{AUTHORITY_FILE}")),
         proxy: spec.proxy.as_deref(),
@@ -136,6 +142,7 @@ fn restore_config<'a>(bucket: &'a TieredStorage, source: &'a RestoreSource) -> R
             url: &from.url,
             endpoint: from.endpoint.as_deref(),
             region: from.region.as_deref(),
+            addressing_style: from.addressing_style,
             credentials_directory: credentials.or(own.credentials_directory),
             ..own
         },
