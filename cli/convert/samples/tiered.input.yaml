@@ -20,6 +20,7 @@ spec:
           storage.backend.class: io.aiven.kafka.tieredstorage.storage.s3.S3Storage
           storage.s3.bucket.name: records
           storage.s3.endpoint.url: https://minio.example.com:9000
+          storage.s3.path.style.access.enabled: "true"
           storage.s3.region: eu-central-1
           storage.aws.access.key.id: kafka
           storage.aws.secret.access.key: hunter2

@@ -541,11 +541,33 @@ fn buckets_of_google_and_azure_are_converted_without_their_credentials() {
 }
 
 #[test]
+fn the_bucket_stays_in_the_host_name_if_the_plugin_had_it_there() {
+    for (name, endpoint, path_style, is_hosted) in [
+        ("records", "'https://store'", "'false'", true),
+        ("records", "'https://store'", "null", true),
+        ("records", "null", "false", true),
+        ("records", "null", "null", false),
+        ("records", "'https://store'", "'true'", false),
+        ("records", "'http://10.0.0.1:9000'", "'false'", false),
+        ("my.records", "'https://store'", "'false'", false),
+    ] {
+        let settings = format!(
+            "storage.s3.bucket.name: {name}, storage.s3.endpoint.url: {endpoint}, \
+             storage.s3.path.style.access.enabled: {path_style}"
+        );
+        let (converted, severity) = bucket("s3.S3Storage", &settings);
+        assert_eq!(severity, Severity::Note, "{settings}");
+        assert_eq!(converted["addressingStyle"] == "virtual-hosted", is_hosted, "{settings}");
+    }
+}
+
+#[test]
 fn records_go_neither_to_another_server_nor_into_a_bucket_without_their_encryption() {
     for (setting, severity) in [
         ("storage.s3.endpoint.url: '${env:ENDPOINT}'", Severity::Lost),
         ("storage.s3.endpoint.url: 'https://kafka:hunter2@minio'", Severity::Lost),
         ("storage.s3.endpoint.url: [minio]", Severity::Lost),
+        ("storage.s3.path.style.access.enabled: '${env:STYLE}'", Severity::Lost),
         ("encryption.enabled: 'true'", Severity::Security),
     ] {
         let settings = format!("storage.s3.bucket.name: b, {setting}");

@@ -3,6 +3,8 @@
 //!
 //! The plugin's settings may contain credentials, so no finding quotes a value.
 
+use std::net::Ipv4Addr;
+
 use odradek_crds::Kind;
 use serde_json::{Value, json};
 
@@ -12,8 +14,10 @@ use crate::{Severity, schema};
 
 const PLUGIN: &str = "io.aiven.kafka.tieredstorage.RemoteStorageManager";
 
+const PATH_STYLE: &str = "storage.s3.path.style.access.enabled";
+
 /// Beginnings of the settings that only tune the plugin.
-const TUNING: &str = "chunk. fetch. metrics. custom.metadata. key.prefix.mask storage.s3.path.style. storage.s3.multipart. \
+const TUNING: &str = "chunk. fetch. metrics. custom.metadata. key.prefix.mask storage.s3.multipart. \
     storage.s3.api.call. storage.aws.checksum. storage.gcs.resumable. storage.gcs.credentials.default storage.azure.upload.";
 
 /// A store of the plugin, with the names of its settings.
@@ -77,8 +81,8 @@ pub(super) fn convert(context: &Context<'_>, given: &Field<'_>) -> Value {
     config.get("encryption.enabled").accept();
     let Some(mut new) = location(backend, &config) else {
         given.lose(
-            "not converted, since the bucket, prefix, region or endpoint is invalid or contains a variable; write \
-             spec.tieredStorage yourself",
+            "not converted, since the bucket, prefix, region, endpoint or path style is invalid or contains a variable; \
+             write spec.tieredStorage yourself",
         );
         return Value::Null;
     };
@@ -117,9 +121,31 @@ fn location(backend: &Backend, config: &Field<'_>) -> Option<Value> {
     if backend.scheme == "az" && endpoint.is_empty() && !account.is_empty() {
         endpoint = format!("https://{account}.blob.core.windows.net");
     }
-    let fields = [("url", url), ("endpoint", endpoint), ("region", text("storage.s3.region")?)];
+    let is_hosted = backend.scheme == "s3" && is_virtual_hosted(config, &text(backend.bucket)?, &endpoint)?;
+    let style = if is_hosted { "virtual-hosted".to_owned() } else { String::new() };
+    let fields =
+        [("url", url), ("endpoint", endpoint), ("region", text("storage.s3.region")?), ("addressingStyle", style)];
     let new: Value = fields.into_iter().filter(|(_, value)| !value.is_empty()).collect();
     schema::accepts(Kind::Cluster, "tieredStorage", &new).then_some(new)
+}
+
+/// Whether the brokers have to name the bucket in the host name, as the plugin did; `None` if its setting is invalid.
+///
+/// Unless the setting forces the path style, Amazon's SDK uses the host name wherever the bucket can be a part of one.
+fn is_virtual_hosted(config: &Field<'_>, bucket: &str, endpoint: &str) -> Option<bool> {
+    let setting = config.get(PATH_STYLE);
+    let uses_path = if setting.exists() {
+        setting.flag().or_else(|| setting.text()?.trim().to_ascii_lowercase().parse::<bool>().ok())?
+    } else {
+        // Amazon's own servers accept both styles.
+        endpoint.is_empty()
+    };
+    let host = endpoint.split_once("://").and_then(|(_, rest)| rest.split([':', '/']).next()).unwrap_or_default();
+    let is_address = host.starts_with('[') || host.parse::<Ipv4Addr>().is_ok();
+    // A certificate for `*.HOST` does not cover a bucket with a dot.
+    let allows_dots = endpoint.starts_with("http://");
+    let fits_host = |byte: u8| matches!(byte, b'a'..=b'z' | b'0'..=b'9' | b'-') || (allows_dots && byte == b'.');
+    Some(!uses_path && !is_address && bucket.bytes().all(fits_host))
 }
 
 /// The name of the Secret that the user has to create; `None` if the settings contain no credentials.
