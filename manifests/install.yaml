@@ -2249,6 +2249,12 @@ spec:
                   A bucket in which topics with remote.storage.enable keep their older records. It can be added to an existing Cluster,
                   but cannot be removed. The condition TieredStorageReady says whether the brokers can use it.
                 properties:
+                  addressingStyle:
+                    description: Where a request to an S3 server names the bucket.
+                    enum:
+                    - path
+                    - virtual-hosted
+                    type: string
                   allTopics:
                     description: |-
                       Backs up the whole cluster to the bucket, including the topics without remote.storage.enable and the offsets of groups.
@@ -2261,6 +2267,12 @@ spec:
                     maxLength: 253
                     minLength: 1
                     pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
+                    type: string
+                  checksum:
+                    description: How an S3 server verifies that an upload has arrived intact.
+                    enum:
+                    - crc64nvme
+                    - sha256
                     type: string
                   credentialsSecret:
                     description: |-
@@ -2278,6 +2290,13 @@ spec:
                     maxLength: 512
                     pattern: >-
                       ^https?://([A-Za-z0-9][-A-Za-z0-9_.]*|\[[0-9A-Fa-f:.]+\])(:[0-9]{1,5})?(/[-A-Za-z0-9_./]*)?$
+                    type: string
+                  kmsKeyId:
+                    description: |-
+                      Id, alias or ARN of the KMS key with which S3 encrypts new objects (SSE-KMS). Existing objects still need the key with
+                      which they were written. By default the bucket's own encryption applies.
+                    maxLength: 2048
+                    pattern: ^[-A-Za-z0-9_.:/]+$
                     type: string
                   proxy:
                     description: |-
@@ -2303,6 +2322,12 @@ spec:
                           Continues without the records that are lost because of missing or damaged objects. By default the restore stops, and the
                           condition Restored names the partitions and the offsets.
                         type: boolean
+                      addressingStyle:
+                        description: Where a request to an S3 server names the bucket.
+                        enum:
+                        - path
+                        - virtual-hosted
+                        type: string
                       clusterId:
                         description: >-
                           Kafka cluster id of the Cluster that wrote the backup. Required if the URL
@@ -2367,6 +2392,10 @@ spec:
                     tieredStorage.url cannot change, since the bucket may hold the only copy of
                     records; create another Cluster and copy the data
                   rule: self.url == oldSelf.url
+                - message: >-
+                    kmsKeyId needs an s3:// URL; in other clouds, make it the default key of the
+                    bucket
+                  rule: "!has(self.kmsKeyId) || self.url.startsWith('s3://')"
               version:
                 description: |-
                   Version of the brokers, such as 0.1.0. If unset, a new Cluster gets the newest version that the operator knows,

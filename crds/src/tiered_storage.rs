@@ -18,7 +18,10 @@ pub const MAX_UNPROTECTED_TOPICS: usize = 10;
 /// A bucket for the older records of topics, and for backups.
 #[derive(KubeSchema, Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-#[x_kube(validation = Rule::new("self.url == oldSelf.url").message("tieredStorage.url cannot change, since the bucket may hold the only copy of records; create another Cluster and copy the data"))]
+#[x_kube(
+    validation = Rule::new("self.url == oldSelf.url").message("tieredStorage.url cannot change, since the bucket may hold the only copy of records; create another Cluster and copy the data"),
+    validation = Rule::new("!has(self.kmsKeyId) || self.url.startsWith('s3://')").message("kmsKeyId needs an s3:// URL; in other clouds, make it the default key of the bucket")
+)]
 pub struct TieredStorage {
     /// An existing bucket and an optional prefix: s3://BUCKET/PREFIX, gs://BUCKET/PREFIX or az://CONTAINER/PREFIX. It cannot
     /// change.
@@ -53,6 +56,12 @@ pub struct TieredStorage {
     /// server rejects or ignores it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub checksum: Option<UploadChecksum>,
+
+    /// Id, alias or ARN of the KMS key with which S3 encrypts new objects (SSE-KMS). Existing objects still need the key with
+    /// which they were written. By default the bucket's own encryption applies.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(max = 2048), regex(pattern = r"^[-A-Za-z0-9_.:/]+$"))]
+    pub kms_key_id: Option<String>,
 
     /// Secret with the credentials, such as AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, GOOGLE_SERVICE_ACCOUNT_KEY, or
     /// AZURE_STORAGE_ACCOUNT_KEY. A change of its content needs no restart. Without a Secret, the brokers use the workload

@@ -175,6 +175,9 @@ pub struct StoreConfig {
     /// The checksum of uploads to an S3 server. The default is the CRC if the server verifies it, and otherwise SHA-256.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub checksum: Option<UploadChecksum>,
+    /// The id, alias or ARN of the key with which S3 encrypts new objects (SSE-KMS). The default is the bucket's encryption.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub kms_key_id: Option<String>,
     /// A directory with one file for each credential, such as a mounted Secret. Changes take effect without a restart.
     /// Without the directory, credentials come from the environment or from workload identity.
     ///
@@ -202,6 +205,7 @@ impl StoreConfig {
             region: None,
             addressing_style: None,
             checksum: None,
+            kms_key_id: None,
             credentials_directory: None,
             ca_file: None,
             proxy: None,
@@ -227,7 +231,7 @@ impl StoreConfig {
     /// Checks the syntax of the settings, without any I/O.
     ///
     /// # Errors
-    /// Fails if the endpoint, the region or the proxy is invalid.
+    /// Fails if the endpoint, the region, the KMS key or the proxy is invalid.
     pub fn validate(&self) -> Result<(), InvalidConfig> {
         let is_server = |url: &str| {
             url.strip_prefix("https://").or(url.strip_prefix("http://")).is_some_and(|rest| {
@@ -240,6 +244,16 @@ impl StoreConfig {
             "the endpoint must be an https:// or http:// URL without a user, a password or a query",
         )?;
         require(self.region.as_deref().is_none_or(is_name), "the region must be a name such as eu-central-1")?;
+        if let Some(key) = &self.kms_key_id {
+            require(
+                matches!(self.url, StoreUrl::Bucket(BucketUrl { cloud: Cloud::S3, .. })),
+                "a KMS key needs an s3:// URL; in other clouds, make it the default key of the bucket",
+            )?;
+            require(
+                !key.is_empty() && key.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_.:/".contains(&byte)),
+                "the KMS key must be an id, an alias or an ARN of letters, digits and `-_.:/`",
+            )?;
+        }
         require(
             self.proxy.as_deref().is_none_or(|proxy| proxy.starts_with("http://")),
             "the proxy must be an http:// URL",
@@ -296,6 +310,14 @@ mod tests {
             StoreConfig { credentials_directory: Some("/other".into()), ..config("s3://a") },
         ] {
             assert!(source.can_copy_from(&source) && !config("s3://a").can_copy_from(&source));
+        }
+    }
+
+    #[test]
+    fn a_kms_key_is_rejected_where_it_would_have_no_effect() {
+        for (url, is_valid) in [("s3://a", true), ("gs://a", false), ("az://a", false), ("file:///a", false)] {
+            let config = StoreConfig { kms_key_id: Some("alias/a".into()), ..StoreConfig::new(url.parse().unwrap()) };
+            assert_eq!(config.validate().is_ok(), is_valid, "{url}");
         }
     }
 

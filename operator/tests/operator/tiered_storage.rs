@@ -66,6 +66,7 @@ fn the_brokers_accept_each_value_that_the_schema_admits() {
         ("endpoint", "https://a:9/b"),
         ("endpoint", "http://[::1]"),
         ("region", "eu-1"),
+        ("kmsKeyId", "alias/a"),
         ("proxy", "http://a:9"),
     ] {
         assert!(is_admitted(field, valid), "{valid}");

@@ -73,8 +73,8 @@ pub(super) fn convert(context: &Context<'_>, given: &Field<'_>) -> Value {
         return Value::Null;
     };
     if config.entries().iter().any(|(name, field)| asks_for_encryption(name, field.peek())) {
-        let message = "left out, since the brokers do not encrypt objects; let the bucket encrypt them by default, and write \
-                       spec.tieredStorage yourself";
+        let message = "left out, since the brokers do not encrypt objects; write spec.tieredStorage yourself, and set its \
+                       kmsKeyId or let the bucket encrypt objects by default";
         given.report(Severity::Security, message);
         return Value::Null;
     }

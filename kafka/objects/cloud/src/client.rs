@@ -336,6 +336,9 @@ impl BackendParts<'_> {
         if let Some(region) = &config.region {
             builder = builder.with_region(region);
         }
+        if let Some(key) = &config.kms_key_id {
+            builder = builder.with_sse_kms_encryption(key);
+        }
         if let Some(style) = config.addressing_style {
             builder = with_addressing_style(builder, style, self.bucket)?;
         }

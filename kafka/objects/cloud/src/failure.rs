@@ -86,6 +86,9 @@ pub(crate) fn of_response(server: &str, status: StatusCode, body: &str, secrets:
         (404, code) if MISSING_OBJECT_CODES.contains(&code) => (NotFound, ""),
         (416, "InvalidRange") => (TooShort, ""),
         (_, "NoSuchBucket" | "ContainerNotFound") => (InvalidConfig, "; create the bucket, or correct the URL"),
+        (400 | 403 | 404, code) if code.starts_with("KMS.") && code != "KMS.ThrottlingException" => {
+            (InvalidConfig, "; check that the KMS key exists in the bucket's region, and is enabled")
+        }
         // The codes of Alibaba, Tencent and Huawei, which come with the status 403.
         (_, "SecondLevelDomainForbidden" | "PathStyleDomainForbidden" | "VirtualHostDomainRequired") => {
             (InvalidConfig, "; set the addressing style to virtual-hosted")

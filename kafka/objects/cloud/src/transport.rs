@@ -91,6 +91,7 @@ impl Transport {
             }
             return Err(failure);
         }
+        check_encryption(request, &headers)?;
         if let Some(missing) = request.extensions().get::<Arc<MissingFeatures>>()
             && request.headers().contains_key(CRC_HEADER)
             && !headers.contains_key(CRC_HEADER)
@@ -169,6 +170,21 @@ impl fmt::Debug for Transport {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         formatter.debug_struct("Transport").finish_non_exhaustive()
     }
+}
+
+/// A server that does not know SSE-KMS may ignore the request for it, and store the object unencrypted.
+fn check_encryption(request: &HttpRequest, response: &HeaderMap) -> Result<(), StoreFailure> {
+    let uses_kms = |headers: &HeaderMap| {
+        header(headers, "x-amz-server-side-encryption").is_some_and(|kind| kind.starts_with("aws:kms"))
+    };
+    // A long copy sends its headers before it has a result.
+    if uses_kms(request.headers()) && !uses_kms(response) && !is_copy(request) {
+        return Err(InvalidConfig.because(
+            "the store does not confirm that it has encrypted the object with the KMS key; use a store that supports \
+             SSE-KMS, or remove the key from the settings",
+        ));
+    }
+    Ok(())
 }
 
 fn is_copy(request: &HttpRequest) -> bool {

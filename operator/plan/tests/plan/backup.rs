@@ -57,7 +57,8 @@ fn the_source_inherits_the_addressing_style_only_on_the_same_server() {
         ("url: 's3://old', addressingStyle: path", json!("path")),
         ("url: 's3://old', endpoint: 'https://other'", Value::Null),
     ] {
-        let fields = format!("addressingStyle: virtual-hosted, checksum: crc64nvme, restoreFrom: {{{source}}}");
+        let fields =
+            format!("addressingStyle: virtual-hosted, checksum: crc64nvme, kmsKeyId: k, restoreFrom: {{{source}}}");
         let workload = first_workload(&with_bucket(&fields), &ObservedCluster::default());
         let config = Config::parse(file_of(&workload.config_map).unwrap()).unwrap();
         let [own, old] = [config.tiered_storage.unwrap(), config.restore_from.unwrap().store].map(|storage| {
@@ -66,6 +67,7 @@ fn the_source_inherits_the_addressing_style_only_on_the_same_server() {
         });
         assert!(own["addressingStyle"] == "virtual-hosted" && own["checksum"] == "crc64nvme", "{own}");
         assert_eq!(old["addressingStyle"], style, "{source}");
+        assert!(own["kmsKeyId"] == "k" && old["kmsKeyId"].is_null(), "{own} {old}");
     }
 }
 

@@ -35,6 +35,7 @@ spec:
     region: eu-central-1
     addressingStyle: virtual-hosted
     checksum: sha256
+    kmsKeyId: alias/records
     credentialsSecret: bucket
     caSecret: company-ca
     proxy: http://proxy.example.com:3128

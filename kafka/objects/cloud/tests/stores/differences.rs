@@ -63,6 +63,27 @@ async fn a_configured_checksum_is_never_replaced() {
 }
 
 #[tokio::test]
+async fn an_upload_with_a_kms_key_succeeds_only_if_the_server_confirms_the_encryption() {
+    let server = ScriptedServer::start(|head| {
+        let is_ignored = head.starts_with("PUT /records/ignored ");
+        let encryption = if is_ignored { "" } else { "x-amz-server-side-encryption: aws:kms\r\n" };
+        response(200, &format!("{ETAG}{encryption}"), "<CopyObjectResult></CopyObjectResult>")
+    })
+    .await;
+    let config = StoreConfig { kms_key_id: Some("alias/records".into()), ..server.config("s3") };
+    let store = CloudStore::new(config.clone());
+    // The second upload uses the other checksum.
+    for key in ["a", "b"] {
+        store.put(key, chunks("abc")).await.unwrap();
+    }
+    store.copy(&config.url, "a", "c").await.unwrap();
+    store.copy(&"s3://old".parse().unwrap(), "a", "d").await.unwrap();
+    assert_fails(store.put("ignored", chunks("abc")).await, InvalidConfig, "does not confirm");
+    let requests = server.requests().await;
+    assert_eq!(requests.iter().filter(|request| request.contains("-aws-kms-key-id: alias/records\r\n")).count(), 5);
+}
+
+#[tokio::test]
 async fn a_rejection_with_another_cause_changes_no_later_request() {
     let server = ScriptedServer::start(|_| error(400, "AuthorizationHeaderMalformed", "")).await;
     let store = server.store("s3");

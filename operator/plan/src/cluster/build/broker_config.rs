@@ -102,6 +102,8 @@ struct StoreConfig<'a> {
     #[serde(skip_serializing_if = "Option::is_none")]
     checksum: Option<UploadChecksum>,
     #[serde(skip_serializing_if = "Option::is_none")]
+    kms_key_id: Option<&'a str>,
+    #[serde(skip_serializing_if = "Option::is_none")]
     credentials_directory: Option<&'static str>,
     #[serde(skip_serializing_if = "Option::is_none")]
     ca_file: Option<String>,
@@ -116,6 +118,7 @@ fn store_config(spec: &TieredStorage) -> StoreConfig<'_> {
         region: spec.region.as_deref(),
         addressing_style: spec.addressing_style,
         checksum: spec.checksum,
+        kms_key_id: spec.kms_key_id.as_deref(),
         credentials_directory: spec.credentials_secret.is_some().then_some(BUCKET_CREDENTIALS_FOLDER),
         ca_file: spec.ca_secret.is_some().then(|| format!("{BUCKET_CA_FOLDER}/{AUTHORITY_FILE}")),
         proxy: spec.proxy.as_deref(),
@@ -143,6 +146,8 @@ fn restore_config<'a>(bucket: &'a TieredStorage, source: &'a RestoreSource) -> R
             endpoint: from.endpoint.as_deref(),
             region: from.region.as_deref(),
             addressing_style: from.addressing_style,
+            // The source is only read, and may be in another cloud.
+            kms_key_id: None,
             credentials_directory: credentials.or(own.credentials_directory),
             ..own
         },

@@ -1,0 +1,25 @@
+# kmsKeyId needs an s3:// URL
+{
+  "apiVersion": "odradek.dev/v1alpha1",
+  "kind": "Cluster",
+  "metadata": {
+    "name": "cluster-bucket-kms-key"
+  },
+  "spec": {
+    "replicas": 1,
+    "listeners": [
+      {
+        "name": "plain",
+        "port": 9092,
+        "type": "internal"
+      }
+    ],
+    "storage": {
+      "type": "ephemeral"
+    },
+    "tieredStorage": {
+      "url": "gs://records",
+      "kmsKeyId": "alias/records"
+    }
+  }
+}
