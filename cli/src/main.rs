@@ -97,7 +97,7 @@ enum Command {
     Acl(acl::Arguments),
     /// Check the data directory of a broker.
     Volume(volume::Arguments),
-    /// Show the state of tiered storage, and end a bucket conflict.
+    /// Check a bucket, show the state of tiered storage, and end a bucket conflict.
     TieredStorage(tiered_storage::Arguments),
     /// List, describe and verify the backups in a bucket. Needs no broker.
     #[command(alias = "backups")]

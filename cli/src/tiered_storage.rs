@@ -1,5 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
-//! `odradek tiered-storage`: shows the state of the object store, and ends a bucket conflict.
+//! `odradek tiered-storage`: shows the state of the object store, ends a bucket conflict, and checks a store before its use.
+mod check;
+mod requirements;
+
 use std::process::ExitCode;
 
 use clap::{Args, Subcommand};
@@ -43,7 +46,7 @@ Stop the copy, and then run this command for the original.";
 const RESUME_QUESTION: &str = "First stop any other cluster with the same id. This cluster keeps its own records, and \
     ignores newer ones in the bucket. If it was restored from older volumes, those records are lost. Resume?";
 
-/// Show the state of tiered storage, and end a bucket conflict.
+/// Check a bucket, show the state of tiered storage, and end a bucket conflict.
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct Arguments {
@@ -58,6 +61,9 @@ pub(crate) struct Arguments {
 
 #[derive(Debug, Subcommand)]
 enum Command {
+    /// Try everything that the brokers need from a bucket and its credentials. Needs no broker.
+    #[command(after_help = check::EXAMPLES)]
+    Check(Box<check::Arguments>),
     /// Show whether the brokers can use the object store, what each tiered topic has uploaded, and the recovery point.
     #[command(after_help = STATUS_EXAMPLES)]
     Status,
@@ -78,15 +84,17 @@ enum Command {
 }
 
 pub(crate) async fn run(arguments: Arguments) -> anyhow::Result<ExitCode> {
-    let mut client = arguments.cluster.connect().await?;
-    match arguments.command {
+    match &arguments.command {
+        Command::Check(options) => Box::pin(check::run(options, arguments.output)).await,
         Command::Status => {
+            let mut client = arguments.cluster.connect().await?;
             let status = tiered_storage::status(&mut client).await?;
             output::print_result(arguments.output, &status, text)?;
             Ok(if status.problems.is_empty() { ExitCode::SUCCESS } else { ExitCode::FAILURE })
         }
         Command::Adopt { yes } | Command::Resume { yes } => {
-            end_conflict(&mut client, &arguments.command, arguments.output, yes).await.map(|()| ExitCode::SUCCESS)
+            let mut client = arguments.cluster.connect().await?;
+            end_conflict(&mut client, &arguments.command, arguments.output, *yes).await.map(|()| ExitCode::SUCCESS)
         }
     }
 }

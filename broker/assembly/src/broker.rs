@@ -46,7 +46,7 @@ use crate::serving;
 
 pub use self::running::RunningBroker;
 use self::sockets::{Addresses, Sockets};
-pub use self::tiered_storage::open_backups;
+pub use self::tiered_storage::{open_backups, open_store};
 
 /// How long a start may take to end after a request to stop: the metadata node ends within 5 s, and a call for the broker
 /// Lease too.

@@ -39,7 +39,7 @@ pub mod volume_check;
 mod voter_exclusion;
 mod voter_exclusion_plan;
 
-pub use broker::{RunningBroker, open_backups, start, start_until};
+pub use broker::{RunningBroker, open_backups, open_store, start, start_until};
 pub use cluster_summary::ClusterSummary;
 pub use error::{RunError, StartError};
 pub use host_resources::{BoundSockets, HostResources};

@@ -60,9 +60,15 @@ fn examples(command: &[&str]) -> Vec<String> {
 
 /// Whether the example belongs to [`the_examples_for_backups_run`].
 fn needs_backup(example: &str) -> bool {
-    ["odradek backup ", "odradek topic restore ", "odradek topic purge ", "odradek dev --restore-from "]
-        .iter()
-        .any(|start| example.starts_with(start))
+    [
+        "odradek backup ",
+        "odradek topic restore ",
+        "odradek topic purge ",
+        "odradek dev --restore-from ",
+        "odradek tiered-storage check ",
+    ]
+    .iter()
+    .any(|start| example.starts_with(start))
 }
 
 fn open_terminal() -> Result<Terminal> {
@@ -169,7 +175,8 @@ fn the_examples_for_backups_run() -> Result<()> {
     dev.ok(&["topic", "delete", "invoices", "--yes"]);
     let mut terminal = open_terminal()?;
     dev.bootstrap().clone_into(&mut terminal.bootstrap);
-    for command in [&["backup"][..], &["topic", "restore"], &["topic", "purge"], &["dev"]] {
+    for command in [&["backup"][..], &["tiered-storage", "check"], &["topic", "restore"], &["topic", "purge"], &["dev"]]
+    {
         for example in examples(command).into_iter().filter(|example| needs_backup(example)) {
             let example = example.replace("s3://backups/kafka", &bucket.url);
             if command == ["dev"] {

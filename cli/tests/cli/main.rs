@@ -261,6 +261,7 @@ fn every_command_has_examples_and_completions() {
         &["acl", "create"],
         &["acl", "delete"],
         &["tiered-storage"],
+        &["tiered-storage", "check"],
         &["tiered-storage", "status"],
         &["tiered-storage", "adopt"],
         &["tiered-storage", "resume"],

@@ -176,3 +176,22 @@ fn an_older_copy_of_the_data_has_a_conflict_until_it_adopts_the_bucket() {
     wait_until_only_remote(&dev);
     assert_eq!(dev.ok(&["consume", "orders", "--exit-at-end"]), "a\nb\nc\n");
 }
+
+#[test]
+fn a_store_is_checked_without_a_broker() {
+    let folder = tempfile::tempdir().unwrap();
+    let bucket = folder.path().join("bucket");
+    let url = format!("file://{}", bucket.display());
+    let missing = run(&["tiered-storage", "check", &url]);
+    assert_eq!(missing.status.code(), Some(1), "{missing:?}");
+    assert_has(&String::from_utf8_lossy(&missing.stdout), "does not exist; create");
+
+    fs::create_dir(&bucket).unwrap();
+    let passed = run(&["tiered-storage", "check", &url, "--output=json"]);
+    let report: Value = serde_json::from_slice(&passed.stdout).unwrap();
+    assert!(passed.status.success() && report["usable"] == true, "{report}");
+    let left: Vec<_> = fs::read_dir(&bucket).unwrap().map(|entry| entry.unwrap().file_name()).collect();
+    assert_eq!(left, [".uploads"]);
+
+    assert_eq!(run(&["tiered-storage", "check", &url, "--kms-key-id=a"]).status.code(), Some(2));
+}

@@ -18,8 +18,15 @@ use crate::system::SystemClock;
 /// # Errors
 /// Fails if the store's settings are invalid, or if this program was built without the client for its URL.
 pub fn open_backups(config: &StoreConfig) -> Result<Backups, StartError> {
-    let store = open(&TieredStorage::Configured(config.clone()), "store")?;
-    Ok(Backups::new(store, &BrokerSettings::default(), Arc::new(SystemClock)))
+    Ok(Backups::new(open_store(config)?, &BrokerSettings::default(), Arc::new(SystemClock)))
+}
+
+/// Creates the adapter that a broker would use for a store.
+///
+/// # Errors
+/// Fails if the store's settings are invalid, or if this program was built without the client for its URL.
+pub fn open_store(config: &StoreConfig) -> Result<Arc<dyn ObjectStore>, StartError> {
+    Ok(open(&TieredStorage::Configured(config.clone()), "store")?)
 }
 
 /// The options of tiered storage, or `None` if the broker has no store.
