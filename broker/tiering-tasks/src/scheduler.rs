@@ -177,6 +177,8 @@ impl Scheduler {
         let rules = UploadRules {
             object_bytes: (context.settings.number("remote.log.object.bytes") as u64).min(3 * eighth as u64).max(1),
             pause_ms: context.settings.number("remote.log.manager.task.interval.ms"),
+            retention_interval_ms: context.settings.number("log.retention.check.interval.ms"),
+            started_ms: now.0,
             ..UploadRules::default()
         };
         Self {

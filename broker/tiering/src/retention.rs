@@ -42,6 +42,15 @@ pub struct Expiry {
 }
 
 impl Limits {
+    /// `retention.ms` and `retention.bytes`, if the topic's policy applies them.
+    pub(crate) fn of_whole_log(settings: &TopicSettings) -> Self {
+        if settings.cleanup.delete {
+            Self { age_ms: settings.retention_ms, bytes: settings.retention_bytes }
+        } else {
+            Self::default()
+        }
+    }
+
     fn due_ms(self, timestamp: Timestamp) -> Option<Timestamp> {
         self.age_ms.map(|age_ms| timestamp.saturating_add(age_ms).saturating_add(1))
     }
@@ -205,19 +214,9 @@ impl Retention {
     }
 
     /// Raises the wanted log start past all expired objects, and then past the expired segments that were not uploaded.
-    pub(crate) fn apply(
-        &mut self,
-        log: &RetainedLog<'_>,
-        settings: &TopicSettings,
-        now_ms: Timestamp,
-    ) -> RetentionOutcome {
+    pub(crate) fn apply(&mut self, log: &RetainedLog<'_>, limits: Limits, now_ms: Timestamp) -> RetentionOutcome {
         self.raise_start(log.state.log_start.0);
         let before = self.start;
-        let limits = if settings.cleanup.delete {
-            Limits { age_ms: settings.retention_ms, bytes: settings.retention_bytes }
-        } else {
-            Limits::default()
-        };
         let mut outcome = RetentionOutcome::default();
         if let Some(objects) = &log.state.objects {
             let pending_bytes = log.certain_pending_bytes();
@@ -309,7 +308,7 @@ mod tests {
     fn apply(retention: &mut Retention, settings: &TopicSettings, now_ms: Timestamp) -> RetentionOutcome {
         let (state, segments) = (ten_objects(), [80, 90, 100, 110].map(segment));
         let log = RetainedLog { state: &state, segments: &segments, high_watermark: 115, pending_bytes: 2_000 };
-        retention.apply(&log, settings, now_ms)
+        retention.apply(&log, Limits::of_whole_log(settings), now_ms)
     }
 
     #[test]
@@ -358,7 +357,8 @@ mod tests {
     fn a_size_estimate_after_an_error_deletes_nothing() {
         let (state, segments) = (ten_objects(), [SegmentSpan { end: 101, bytes: 10_100, ..segment(0) }]);
         let log = RetainedLog { state: &state, segments: &segments, high_watermark: 101, pending_bytes: 10_100 };
-        assert_eq!(Retention::default().apply(&log, &settings(None, Some(10_000)), 0).expired_below, None);
+        let limits = Limits { age_ms: None, bytes: Some(10_000) };
+        assert_eq!(Retention::default().apply(&log, limits, 0).expired_below, None);
     }
 
     #[test]

@@ -28,7 +28,7 @@ pub use self::missing::{Inquiry, MissingReason, MissingRecords, ReplicaAnswer, V
 use self::schedule::{Ages, Due};
 use self::uncommitted::Uncommitted;
 use crate::PlantedBug;
-use crate::retention::{RetainedLog, Retention, RetentionOutcome};
+use crate::retention::{Limits, RetainedLog, Retention, RetentionOutcome};
 
 /// How long a leader waits for the metadata to show a proposal before it sends the proposal again. A commit takes milliseconds.
 const PROPOSAL_BACK_OFF_MS: i64 = 500;
@@ -48,10 +48,23 @@ pub struct UploadRules {
     pub pause_ms: i64,
     /// How long a leader waits for a replica that may have records which the leader lacks.
     pub gap_delay_ms: i64,
+    /// The time between two checks of `retention.ms` and `retention.bytes`.
+    pub retention_interval_ms: i64,
+    /// The monotonic time from which those intervals count. All partitions share it, so that elections do not restart them.
+    pub started_ms: i64,
     /// Whether the cluster has stopped all uploads.
     pub has_conflict: bool,
     /// Whether the volume is above the percentage for early deletion.
     pub is_volume_filling: bool,
+}
+
+impl UploadRules {
+    /// The first check of retention at or after `time`.
+    fn retention_check_from(&self, time: MonotonicTime) -> MonotonicTime {
+        let elapsed_ms = time.millis_since(MonotonicTime(self.started_ms)).max(self.retention_interval_ms);
+        let wait_ms = (-elapsed_ms).rem_euclid(self.retention_interval_ms.max(1));
+        MonotonicTime(self.started_ms.saturating_add(elapsed_ms).saturating_add(wait_ms))
+    }
 }
 
 /// A leading replica at one moment.
@@ -185,6 +198,8 @@ struct SentProposal {
 pub struct TieredLeader {
     /// The wanted log start.
     pub retention: Retention,
+    /// The next check at which records may have expired.
+    retention_check_at: Option<MonotonicTime>,
     epoch: LeaderEpoch,
     uncommitted: Uncommitted,
     ages: Ages,
@@ -206,6 +221,7 @@ impl TieredLeader {
     pub fn new(epoch: LeaderEpoch) -> Self {
         Self {
             retention: Retention::default(),
+            retention_check_at: None,
             epoch,
             uncommitted: Uncommitted::default(),
             ages: Ages::default(),
@@ -319,13 +335,11 @@ impl TieredLeader {
         bytes_from: &dyn Fn(Offset) -> u64,
         steps: &mut LeaderSteps,
     ) -> Option<TieredChange> {
-        let LeaderFacts { state, segments, high_watermark, pending_bytes, .. } = *facts;
+        let LeaderFacts { state, segments, .. } = *facts;
         self.uncommitted.follow(state);
         self.ages.observe(state.tiered_end(), facts.last_stable_offset, facts.now_ms);
         steps.pending_since_ms = self.ages.waiting_since(state.tiered_end(), segments);
-        let log = RetainedLog { state, segments, high_watermark, pending_bytes };
-        steps.retention = self.retention.apply(&log, facts.settings, facts.now_ms);
-        steps.visit_by(steps.retention.due_ms);
+        self.apply_retention(facts, steps);
         if !facts.settings.tiering.is_copy_disabled {
             self.plan_upload(facts, bytes_from, steps);
         } else if facts.local_start.0 > state.tiered_end() {
@@ -343,6 +357,29 @@ impl TieredLeader {
             Verdict::Conflict { id } => Some(TieredChange::Conflict { id }),
             Verdict::Wait | Verdict::AwaitApproval { .. } | Verdict::GiveUp => None,
         }
+    }
+
+    /// Lets records expire only at the periodic checks, like the records of an ordinary topic. Otherwise a backfill with old
+    /// timestamps would expire before any consumer could read it.
+    fn apply_retention(&mut self, facts: &LeaderFacts<'_>, steps: &mut LeaderSteps) {
+        let LeaderFacts { state, settings, rules, segments, high_watermark, pending_bytes, now, now_ms, .. } = *facts;
+        // Whatever has caused this visit may have made records expire by the next check.
+        let next_check_at = rules.retention_check_from(now);
+        let check_at = self.retention_check_at.map_or(next_check_at, |planned| planned.min(next_check_at));
+        let is_due = check_at <= now;
+        let limits = if is_due { Limits::of_whole_log(settings) } else { Limits::default() };
+        let log = RetainedLog { state, segments, high_watermark, pending_bytes };
+        steps.retention = self.retention.apply(&log, limits, now_ms);
+        let RetentionOutcome { needs_entries_from, due_ms, .. } = steps.retention;
+        // A check that has to read a list continues with the following visits.
+        self.retention_check_at = if is_due && needs_entries_from.is_none() {
+            let expires_at = due_ms.map(|due_ms| MonotonicTime(now.0.saturating_add(due_ms.saturating_sub(now_ms))));
+            expires_at.map(|time| rules.retention_check_from(time))
+        } else {
+            Some(check_at)
+        };
+        let later_check_at = self.retention_check_at.filter(|time| *time > now);
+        steps.visit_by(later_check_at.map(|time| now_ms.saturating_add(time.millis_since(now))).or(due_ms));
     }
 
     fn next_position(&self, facts: &LeaderFacts<'_>) -> ChainPosition {

@@ -37,6 +37,7 @@ const LOCAL_START: i64 = -4;
 /// An object holds two batches, and the lists get several levels.
 fn quick_settings(overrides: &[(&str, &str)]) -> BrokerSettings {
     let given = [
+        ("log.retention.check.interval.ms", "100"),
         ("remote.log.manager.task.interval.ms", "20"),
         ("remote.log.manager.task.retry.backoff.ms", "20"),
         ("remote.log.manager.task.retry.backoff.max.ms", "100"),

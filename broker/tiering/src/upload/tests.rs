@@ -352,3 +352,37 @@ fn uploads_end_before_damage_and_continue_after_a_repair_or_a_deletion() {
     fixture.commit();
     assert_eq!(fixture.planned(), Some((40..300, UploadKind::Full)));
 }
+
+#[test]
+fn records_with_old_timestamps_expire_only_at_the_next_check_of_retention() {
+    let mut fixture = Fixture::new(&[0, 0]);
+    (fixture.rules.retention_interval_ms, fixture.settings.retention_ms) = (1_000, Some(5));
+    assert_eq!(fixture.visit().next_visit_ms, Some(1_000));
+    fixture.now_ms = 1_000;
+    assert_eq!(fixture.visit().next_visit_ms, None, "an idle partition needs no further check");
+
+    // The checks that the idle partition has skipped are not made up for.
+    (fixture.bounds, fixture.stable, fixture.now_ms) = (vec![0, 10], 10, 5_200);
+    let steps = fixture.visit();
+    assert_eq!((steps.retention.expired_below, steps.next_visit_ms), (None, Some(6_000)));
+    // An election does not postpone the check.
+    (fixture.leader, fixture.now_ms) = (TieredLeader::new(EPOCH + 1), 5_999);
+    assert_eq!(fixture.visit().retention.expired_below, None);
+    fixture.now_ms = 6_040;
+    assert_eq!(fixture.visit().retention.expired_below, Some(10));
+}
+
+#[test]
+fn a_check_of_retention_continues_after_it_has_read_a_list() {
+    let mut fixture = Fixture::new(&[0, 300]);
+    let [_, second, _] = [(); 3].map(|()| fixture.upload());
+    fixture.commit();
+    (fixture.rules.retention_interval_ms, fixture.settings.retention_bytes) = (1_000, Some(100));
+    assert_eq!(fixture.visit().retention.expired_below, None);
+    fixture.now_ms = 1_010;
+    assert_eq!(fixture.visit().retention.needs_entries_from, Some(100));
+    let entry = ObjectEntry { name: second, record_bytes: 100, bytes_before: 100, ..ObjectEntry::default() };
+    assert!(fixture.leader.retention.add_entries(&fixture.state, 100, vec![entry]));
+    fixture.now_ms = 1_100;
+    assert_eq!(fixture.visit().retention.expired_below, Some(200));
+}

@@ -130,7 +130,7 @@ pub(super) const SETTINGS: &[BrokerSetting] = &[
         "remote.log.manager.task.interval.ms",
         POSITIVE,
         "1000",
-        "Pause between checks for records to upload and for expired records of tiered topics.",
+        "Pause between checks for records to upload and for local segments of tiered topics to delete.",
     ),
     obeyed(
         "remote.log.manager.task.retry.backoff.max.ms",

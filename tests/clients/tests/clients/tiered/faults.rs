@@ -33,7 +33,8 @@ const FAULTS: StoreProxyFaults = StoreProxyFaults {
     cut_per_mille: 100,
 };
 
-const BROKER_SETTINGS: [(&str, &str); 14] = [
+const BROKER_SETTINGS: [(&str, &str); 15] = [
+    ("log.retention.check.interval.ms", "500"),
     ("group.initial.rebalance.delay.ms", "0"),
     ("offsets.topic.num.partitions", "1"),
     ("transaction.state.log.num.partitions", "1"),

@@ -48,7 +48,8 @@ fn wait_until_removed(store: &Store, cluster_id: &str, topic_id: u128) -> Result
 fn a_drill_shares_the_bucket_of_a_running_source_with_a_short_retention() -> Result<()> {
     const EXPIRING: &str = "expiring";
     in_directory(|directory| {
-        let mut source = Source::start(&directory, &FAST_DELETIONS)?;
+        let fast_retention = [("log.retention.check.interval.ms", "500")];
+        let mut source = Source::start(&directory, &[FAST_DELETIONS.as_slice(), &fast_retention].concat())?;
         let mut client = source.cluster.client();
         let settings = [("remote.storage.enable", "true"), ("retention.bytes", "20000")];
         eventually(TIMEOUT, || client.create_topic(EXPIRING, &settings))?;
