@@ -74,6 +74,11 @@ impl TieredReader {
         Self { wake: Some(Arc::clone(wake)), ..self }
     }
 
+    /// How often earlier requests have missed the records that are pending for this one.
+    pub(crate) fn earlier_misses(&self) -> u32 {
+        self.remote.as_ref().zip(self.wake.as_ref()).map_or(0, |(remote, wake)| remote.earlier_misses(wake))
+    }
+
     /// May block on the disk, but never on the store.
     pub(crate) fn read(&self, view: &PartitionView, request: ReadRequest) -> Result<TieredRead, ReadError> {
         self.read_with(view, request, DiskAccess::MayBlock)

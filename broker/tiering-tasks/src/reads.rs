@@ -39,7 +39,6 @@ const SWEEP_INTERVAL: Duration = Duration::from_millis(200);
 /// While the store is down, failed reads are logged once in this time.
 const WARNING_INTERVAL_MS: i64 = 60_000;
 const BACKOFF_SETTING: &str = "remote.log.manager.task.retry.backoff.ms";
-const EXPIRY_SETTING: &str = "remote.log.read.expiry.ms";
 const QUOTA_SETTING: &str = "remote.log.manager.fetch.max.bytes.per.second";
 
 /// What a reader will ask for next.
@@ -136,7 +135,7 @@ impl RemoteReads {
         let cache = ReadCache::new(ReadSettings {
             memory_bytes: parts.memory_bytes,
             read_ahead_bytes: parts.settings.number("remote.log.read.ahead.bytes") as usize,
-            expiry_ms: parts.settings.number(EXPIRY_SETTING),
+            expiry_ms: parts.settings.number("remote.log.read.expiry.ms"),
             backoff_ms: parts.settings.number(BACKOFF_SETTING),
             key_prefix: parts.bucket.full_key(""),
         });
@@ -222,6 +221,12 @@ impl RemoteReads {
         RemoteRead::Ready(batches)
     }
 
+    /// How often earlier requests have missed the pending records whose loads `wake` has started, because their client
+    /// returned too late. See [`ReadCache::earlier_misses`].
+    pub fn earlier_misses(&self, wake: &Arc<Notify>) -> u32 {
+        self.cache.lock().earlier_misses(wake)
+    }
+
     /// The first timestamp of the block that contains `offset`, for consumer lag; -1 if its records have none. Returns
     /// `None` if it is unknown, and then loads the index for a later call.
     pub fn block_timestamp(
@@ -278,8 +283,9 @@ impl RemoteReads {
                     (blocks.end(), Arc::downgrade(&blocks))
                 }
                 Answer::Pending => {
-                    // Asking again before the expiry keeps the reader's place in the queue.
-                    let pause = (self.parts.settings.time(EXPIRY_SETTING) / 2).max(SWEEP_INTERVAL);
+                    // Asking again in time keeps the reader's place in the queue.
+                    let idle_ms = self.cache.lock().idle_ms();
+                    let pause = (Duration::from_millis(idle_ms.unsigned_abs()) / 2).max(SWEEP_INTERVAL);
                     let _elapsed = timeout(pause, wake.notified()).await;
                     continue;
                 }

@@ -158,6 +158,13 @@ pub struct NearestList {
     pub error: RemoteError,
 }
 
+impl NearestList {
+    /// Whether the list leads to all offsets below `end`. Otherwise it has a hole where objects are lost.
+    pub(crate) fn reaches(&self, end: Offset) -> bool {
+        self.list.last().is_some_and(|last| last.name.end >= end)
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use std::collections::BTreeMap;

@@ -3,7 +3,8 @@
 //!
 //! A caller asks [`ReadCache::find`], which never waits. If the answer is not in memory, the cache registers a *reader*, and
 //! loads lists, index and blocks for it, even after the caller's request has ended. The blocks then stay in memory until a
-//! later call claims them. So a store that is slower than a Fetch still makes progress.
+//! later call claims them. So a store that is slower than a Fetch still makes progress. If the blocks are gone when their
+//! caller returns, [`ReadCache::earlier_misses`] tells it to wait for the new load. So a slow caller makes progress too.
 //!
 //! The owner of the cache runs each [`ReadCache::start_load`], reports it to [`ReadCache::finish_load`], notifies the
 //! callers from [`ReadCache::take_woken`], and calls [`ReadCache::sweep`] regularly unless the cache is idle.
@@ -11,6 +12,7 @@
 mod ahead;
 mod items;
 mod load;
+mod misses;
 mod plan;
 #[cfg(test)]
 mod tests;
@@ -25,6 +27,7 @@ use self::ahead::ReadAhead;
 use self::items::{Class, Items};
 use self::load::{ChainId, ItemKey, Kind};
 pub use self::load::{Goal, Load, LoadPart, Loaded, Query};
+use self::misses::Misses;
 use self::plan::{Cursor, Planner, Step};
 use self::turns::{Ticket, Turns};
 use crate::blocks::{Blocks, RemoteBatches};
@@ -34,9 +37,12 @@ use crate::error::RemoteError;
 const MAX_READERS: usize = 4096;
 /// Each account may have this number of readers, even if the common account has taken all others.
 const MIN_READERS: usize = 16;
+/// A client that has not asked again for this long is slow or has left. It then loses its place in the queue and its claim to
+/// memory. This is twenty times the time that a Fetch waits by default.
+const MAX_IDLE_MS: i64 = 10_000;
 /// One timestamp for a lagging group on each of 16,000 partitions, in about 2 MB.
 const MAX_TIMESTAMPS: usize = 16_384;
-/// Consumer lag is computed less often than indexes expire, so its timestamps outlast several scrapes of the metrics.
+/// Indexes may be evicted between two computations of consumer lag, so its timestamps outlast several scrapes of the metrics.
 const TIMESTAMP_EXPIRY_MS: i64 = 300_000;
 
 /// The limits of remote reads.
@@ -46,7 +52,7 @@ pub struct ReadSettings {
     pub memory_bytes: usize,
     /// The largest window of one sequential reader.
     pub read_ahead_bytes: usize,
-    /// How long results and readers are kept if no caller asks for them.
+    /// How long results are kept if no caller asks for them, and no load needs their memory.
     pub expiry_ms: i64,
     /// How long a missing or damaged object is not requested again.
     pub backoff_ms: i64,
@@ -123,6 +129,9 @@ pub struct ReadCache<W> {
     /// The readers that wait for each running load.
     loading: BTreeMap<ItemKey, BTreeSet<ReaderKey>>,
     ahead: ReadAhead,
+    misses: Misses<ReaderKey>,
+    /// The readers that repeat an earlier reader's work, with the caller that started them and its number of earlier misses.
+    repeated: BTreeMap<ReaderKey, (Weak<W>, u32)>,
     /// The answers for [`Goal::Timestamp`], with the time of their last use.
     timestamps: BTreeMap<(ChainId, Offset), (Timestamp, MonotonicTime)>,
     deferred: Vec<Weak<W>>,
@@ -139,6 +148,8 @@ impl<W> ReadCache<W> {
             turns: Turns::new(),
             loading: BTreeMap::new(),
             ahead: ReadAhead::new(settings.read_ahead_bytes),
+            misses: Misses::new(),
+            repeated: BTreeMap::new(),
             timestamps: BTreeMap::new(),
             deferred: Vec::new(),
             woken: Vec::new(),
@@ -165,7 +176,22 @@ impl<W> ReadCache<W> {
             }
         };
         self.remove_reader(&key);
+        self.misses.remove(&key.account, &key);
         answer
+    }
+
+    /// The highest number of earlier misses among the pending reads whose loads `waiter` has started. Such a load has already
+    /// been dropped, or its blocks have left the cache, before the client returned. So the caller should wait for it this
+    /// time. Later callers that find the same load running are not told so, and an outage therefore delays few requests.
+    pub fn earlier_misses(&self, waiter: &Arc<W>) -> u32 {
+        let waiter = Arc::downgrade(waiter);
+        let own = self.repeated.values().filter(|(starter, _)| starter.ptr_eq(&waiter));
+        own.map(|(_, misses)| *misses).max().unwrap_or(0)
+    }
+
+    /// How long a reader keeps its place in the queue if no caller asks for it.
+    pub fn idle_ms(&self) -> i64 {
+        self.settings.expiry_ms.min(MAX_IDLE_MS)
     }
 
     /// Answers a query with [`Goal::Timestamp`]. Returns `None` while the timestamp is unknown, and then loads the index.
@@ -256,18 +282,19 @@ impl<W> ReadCache<W> {
     /// Drops what has expired, and frees memory for readers that wait.
     pub fn sweep(&mut self, now: MonotonicTime) {
         let ReadSettings { expiry_ms, backoff_ms, .. } = self.settings;
+        let idle_ms = self.idle_ms();
         // A reader whose load is running stays, so that it reaches its blocks however slow the store is.
         let expired = self.readers.iter().filter(|(_, reader)| {
-            !matches!(reader.phase, Phase::Loading(_)) && now.millis_since(reader.active_at) >= expiry_ms
+            !matches!(reader.phase, Phase::Loading(_)) && now.millis_since(reader.active_at) >= idle_ms
         });
         for key in expired.map(|(key, _)| key.clone()).collect::<Vec<_>>() {
             self.remove_reader(&key);
         }
-        self.items.expire(now, expiry_ms, backoff_ms);
+        self.items.expire(now, backoff_ms, idle_ms, expiry_ms);
         let blocked = self.readers.iter().filter(|(_, reader)| reader.blocks_request());
         let blocked: BTreeSet<_> = blocked.map(|(key, _)| &key.account).collect();
         self.items.revoke_protection(&self.turns.accounts(), &blocked, now);
-        self.ahead.expire(now, expiry_ms);
+        self.ahead.expire(now, idle_ms);
         self.timestamps.retain(|_, (_, used_at)| now.millis_since(*used_at) < TIMESTAMP_EXPIRY_MS);
         self.woken.append(&mut self.deferred);
     }
@@ -311,6 +338,12 @@ impl<W> ReadCache<W> {
         reader.active_at = now;
         add_waiter(&mut reader.waiters, waiter);
         if matches!(reader.phase, Phase::Done(_)) {
+            if let Some(waiter) = waiter.filter(|_| key.goal == Goal::Records) {
+                let earlier = self.misses.add(&key.account, key);
+                if earlier > 0 {
+                    self.repeated.insert(key.clone(), (Arc::downgrade(waiter), earlier));
+                }
+            }
             let step = self.plan(key, now);
             self.take_step(key, step, false, now);
         }
@@ -321,7 +354,7 @@ impl<W> ReadCache<W> {
         loop {
             let key = self.turns.first(account)?.clone();
             let reader = &self.readers[&key];
-            if now.millis_since(reader.active_at) > self.settings.expiry_ms {
+            if now.millis_since(reader.active_at) > self.idle_ms() {
                 self.remove_reader(&key);
                 continue;
             }
@@ -394,6 +427,7 @@ impl<W> ReadCache<W> {
         self.leave_phase(key);
         if let Some(reader) = self.readers.remove(key) {
             self.reader_counts.release(&key.account, 1);
+            self.repeated.remove(key);
             self.woken.extend(reader.waiters);
         }
     }

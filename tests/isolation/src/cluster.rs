@@ -139,7 +139,11 @@ impl Cluster {
     pub(crate) fn add_bucket(&mut self) -> Result<()> {
         let bucket = self.folder.path().join("bucket");
         std::fs::create_dir_all(&bucket)?;
-        self.reconfigure(|config| config["tieredStorage"] = json!({"url": format!("file://{}", bucket.display())}))
+        self.reconfigure(|config| {
+            config["tieredStorage"] = json!({"url": format!("file://{}", bucket.display())});
+            // The victim must not find the records of its previous turn in the cache.
+            config["config"]["remote.log.read.expiry.ms"] = json!("10000");
+        })
     }
 
     /// Restarts the broker with a changed configuration file. Does nothing with `odradek dev`.

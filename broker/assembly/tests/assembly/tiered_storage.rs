@@ -42,6 +42,7 @@ fn quick_settings(overrides: &[(&str, &str)]) -> BrokerSettings {
         ("remote.log.manager.task.retry.backoff.ms", "20"),
         ("remote.log.manager.task.retry.backoff.max.ms", "100"),
         ("remote.log.probe.interval.ms", "100"),
+        ("remote.log.read.expiry.ms", "10000"),
         ("remote.log.object.bytes", "5000"),
         ("remote.log.list.group.size", "3"),
         ("remote.log.early.deletion.percent", "100"),

@@ -10,8 +10,8 @@
 //! ([`crate::fetch_limits`]). It is woken by an append to one of these partitions, or by the next request of its fetch
 //! session.
 //!
-//! A partition whose records are being loaded from tiered storage has no records and no error in the response. It never
-//! delays the records of other partitions, and its load continues for the next request.
+//! A partition whose records are being loaded from tiered storage has no records and no error in the response. Its load
+//! continues for the next request. It delays the records of other partitions only if the client has missed such a load before.
 mod read_pass;
 mod resolved;
 
@@ -326,8 +326,8 @@ async fn wait_and_read(
     PreparedResponse { waited, ..finish(&broker, &fetch, read) }
 }
 
-/// Registers waits for all partitions, unless the session watches them. Returns `None` if one of them already has new
-/// records. With several partitions the sum of their bytes counts: once that is reached, one of them has its part.
+/// Registers waits for all partitions, unless the session watches them or only a load is awaited. Returns `None` if one of them
+/// already has new records. With several partitions the sum of their bytes counts: once that is reached, one of them has its part.
 /// `permits` receives the permits for partitions that many requests wait for.
 fn register_waits(
     broker: &Broker,
@@ -336,7 +336,7 @@ fn register_waits(
     notify: &Arc<Notify>,
     permits: &mut Vec<LimitPermit>,
 ) -> Result<Option<Vec<RequestWait>>, WaitError> {
-    if fetch.session.is_watched() {
+    if fetch.session.is_watched() || read.awaits_load {
         return Ok(Some(Vec::new()));
     }
     let min_bytes = if read.pending.is_empty() { fetch.min_bytes } else { 1 };

@@ -72,7 +72,7 @@ async fn a_replay_waits_for_a_store_that_is_down_and_gets_everything_from_a_slow
     let latency = Duration::from_secs(2);
     chain.store.set_faults(StoreFaults { latency, jitter: latency, failure_per_mille: 200, ..StoreFaults::default() });
     assert_eq!(replay(&reads, request(&chain, 0)).await, (batches(0, 11_000), RemoteRead::Gap { next_offset: 11_000 }));
-    sleep(Duration::from_mins(1)).await;
+    sleep(Duration::from_mins(31)).await;
     assert!(reads.cache.lock().is_idle());
 }
 

@@ -4,6 +4,10 @@
 //! Requests do not say which consumer they come from, so a *stream* is recognised by the offsets of its last read. The
 //! next read begins at their end, or among them if the reader has used only a part, as queues and the REST proxy do. The
 //! window is twice what the stream has consumed so far. A client that only peeks therefore causes few requests.
+//!
+//! A stream ends when its reader pauses, so a slow reader begins with a small window each time. The streams of an account
+//! have equal shares of its allowance. Otherwise the first partitions of a consumer would take all of it, and the loads that
+//! its other partitions need would evict their blocks.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -27,6 +31,8 @@ struct Stream {
     /// The read that is expected next.
     query: Query,
     window_bytes: usize,
+    /// Whether the last read has continued an earlier one, which shows that the reader returns soon.
+    is_quick: bool,
     /// The offset at which the last read began.
     read_from: Offset,
     read_at: MonotonicTime,
@@ -62,7 +68,8 @@ impl ReadAhead {
     pub(super) fn advance(&mut self, query: &Query, next_offset: Offset, bytes: usize, now: MonotonicTime) {
         let key = |offset| (query.chain(), offset, query.account.clone());
         let read_from = query.offsets.start;
-        let reached = self.find_continued(query).unwrap_or(read_from);
+        let continued = self.find_continued(query);
+        let (reached, is_quick) = (continued.unwrap_or(read_from), continued.is_some());
         let growth = if next_offset > reached { 2 * bytes } else { 0 };
         let grown = self.remove(&key(reached)).saturating_add(growth);
         let next_offset = next_offset.max(reached);
@@ -71,7 +78,7 @@ impl ReadAhead {
         if window_bytes > 0 && self.counts.try_take(&query.account, 1).is_ok() {
             let (offsets, max_bytes) = (next_offset..query.offsets.end, window_bytes.min(MAX_LOAD_BYTES));
             let query = Query { offsets, max_bytes, ..query.clone() };
-            let stream = Stream { query, window_bytes, read_from, read_at: now, loads: 0 };
+            let stream = Stream { query, window_bytes, is_quick, read_from, read_at: now, loads: 0 };
             self.streams.insert(key(next_offset), stream);
             self.dirty.insert(key(next_offset));
         }
@@ -92,9 +99,10 @@ impl ReadAhead {
     ) -> Option<Load> {
         while let Some(key) = self.dirty.first() {
             let stream = self.streams.get_mut(key).expect("a dirty stream exists");
+            let share_bytes = items.allowance_ahead(&key.2) / self.counts.used_by(&key.2);
             if stream.loads < MAX_WINDOW_LOADS
                 && !is_waiting(&stream.query.account)
-                && let Some(mut load) = stream.find_load(items, now)
+                && let Some(mut load) = stream.find_load(items, share_bytes, now)
             {
                 items.start(&mut load, &stream.query.account, now);
                 stream.loads += 1;
@@ -105,8 +113,8 @@ impl ReadAhead {
         None
     }
 
-    pub(super) fn expire(&mut self, now: MonotonicTime, expiry_ms: i64) {
-        for (key, stream) in self.streams.extract_if(.., |_, stream| now.millis_since(stream.read_at) >= expiry_ms) {
+    pub(super) fn expire(&mut self, now: MonotonicTime, idle_ms: i64) {
+        for (key, stream) in self.streams.extract_if(.., |_, stream| now.millis_since(stream.read_at) >= idle_ms) {
             self.dirty.remove(&key);
             self.counts.release(&stream.query.account, 1);
         }
@@ -130,11 +138,12 @@ impl ReadAhead {
 }
 
 impl Stream {
-    /// The first load within the window that may start. Also keeps the loaded part of the window from expiring.
-    fn find_load(&self, items: &mut Items, now: MonotonicTime) -> Option<Load> {
-        let query = &self.query;
+    /// The first load within the window that may start. Also keeps the loaded part of the window from expiring. The
+    /// stream's blocks take at most `share_bytes`, or one block.
+    fn find_load(&self, items: &mut Items, share_bytes: usize, now: MonotonicTime) -> Option<Load> {
+        let query = &Query { max_bytes: self.query.max_bytes.min(share_bytes), ..self.query.clone() };
         let mut cursor = Cursor::at(query.offsets.start);
-        let (mut covered_bytes, mut is_full) = (0, false);
+        let (mut covered_bytes, mut held_bytes, mut is_full) = (0, 0, false);
         for _ in 0..MAX_WINDOW_LOADS {
             let step = Planner { items, query, key_prefix: "", now }.plan(&mut cursor);
             match step {
@@ -144,10 +153,14 @@ impl Stream {
                     if extent.base >= query.offsets.start || key.kind == Kind::Index {
                         covered_bytes += extent.record_bytes;
                     }
+                    if key.kind == Kind::Blocks {
+                        held_bytes += extent.record_bytes;
+                    }
                     cursor.offset = key.end;
                 }
                 Step::Load(load) => {
-                    let is_admitted = items.admits_ahead(&query.account, load.memory_bytes());
+                    let is_admitted = (held_bytes == 0 || held_bytes + load.batch_bytes() <= share_bytes)
+                        && items.admits_ahead(&query.account, load.memory_bytes(), self.is_quick);
                     if load.item_key().kind != Kind::Blocks || (is_admitted && !is_full) {
                         return is_admitted.then_some(load);
                     }

@@ -25,6 +25,9 @@ const MIN_PROTECTION_MS: i64 = 1000;
 pub(super) enum Class {
     /// Blocks that their reader is done with.
     Consumed,
+    /// A footer or unread blocks that no reader has used for a while. Their reader is slow or has left, so they stay, but
+    /// only until a load needs their memory.
+    Idle,
     /// A list, an index, or a remembered failure.
     Footer,
     /// Blocks that a reader will probably ask for.
@@ -34,6 +37,8 @@ pub(super) enum Class {
     /// The reservation of a running load.
     Loading,
 }
+
+const CLASSES: usize = Class::Loading as usize + 1;
 
 #[derive(Debug)]
 pub(super) struct Item {
@@ -52,13 +57,15 @@ pub(super) struct Item {
 #[derive(Debug)]
 pub(super) struct Items {
     by_key: BTreeMap<ItemKey, Item>,
-    /// The items that may be evicted. Among blocks that were read ahead together, the last ones go first.
-    eviction_order: BTreeSet<(Class, MonotonicTime, Reverse<ItemKey>)>,
+    /// The items of each class, in the order of eviction. Among blocks that were read ahead together, the last ones go first.
+    by_age: [BTreeSet<(MonotonicTime, Reverse<ItemKey>)>; CLASSES],
     total_bytes: usize,
     /// The bytes that cannot be evicted. Readers that wait are admitted by these allowances.
     protected: Allowances<Account>,
     /// The protected bytes and the read-ahead. More read-ahead is admitted by these allowances.
     unconsumed: Allowances<Account>,
+    /// The unconsumed bytes and the idle blocks. They limit the read-ahead for readers that may be slow themselves.
+    unread: Allowances<Account>,
     loads: Allowances<Account>,
     /// The one protected item that exceeds its account's allowance. It counts in no allowance, so it keeps no other
     /// account out.
@@ -69,10 +76,11 @@ impl Items {
     pub(super) fn new(limit: usize) -> Self {
         Self {
             by_key: BTreeMap::new(),
-            eviction_order: BTreeSet::new(),
+            by_age: std::array::from_fn(|_| BTreeSet::new()),
             total_bytes: 0,
             protected: Allowances::new(limit),
             unconsumed: Allowances::new(limit),
+            unread: Allowances::new(limit),
             loads: Allowances::new(MAX_LOADS),
             excess: None,
         }
@@ -102,9 +110,16 @@ impl Items {
         self.loads.available_to(account) > 0 && (may_exceed || fits(&self.protected, account, bytes))
     }
 
-    /// Whether a load that no reader waits for may start. It then evicts no other read-ahead.
-    pub(super) fn admits_ahead(&self, account: &Account, bytes: usize) -> bool {
-        self.loads.available_to(account) > RESERVED_LOADS && fits(&self.unconsumed, account, bytes)
+    /// Whether a load that no reader waits for may start. It then evicts no other read-ahead. Only the load for a
+    /// reader that `is_quick` may replace idle blocks, or a slow reader would evict the blocks of its other partitions.
+    pub(super) fn admits_ahead(&self, account: &Account, bytes: usize, is_quick: bool) -> bool {
+        let allowances = if is_quick { &self.unconsumed } else { &self.unread };
+        self.loads.available_to(account) > RESERVED_LOADS && fits(allowances, account, bytes)
+    }
+
+    /// The memory for all read-ahead of an account.
+    pub(super) fn allowance_ahead(&self, account: &Account) -> usize {
+        allowance(&self.unconsumed, account)
     }
 
     /// Reserves the memory of an admitted load. A load beyond the account's allowance is cut to one block.
@@ -132,7 +147,7 @@ impl Items {
         self.attach(key, item);
         let limit = self.limit().saturating_add(self.excess.map_or(0, |key| self.by_key[&key].bytes));
         while self.total_bytes > limit
-            && let Some(&(_, _, Reverse(victim))) = self.eviction_order.first()
+            && let Some(&(_, Reverse(victim))) = self.by_age[..Class::Needed as usize].iter().find_map(BTreeSet::first)
         {
             self.remove(victim);
         }
@@ -157,10 +172,16 @@ impl Items {
         });
     }
 
-    /// Postpones the expiry of an item. A reader cannot prolong the protection of blocks in this way.
+    /// Postpones the expiry of an item, which is then no longer idle. A reader cannot prolong the protection of blocks in this way.
     pub(super) fn touch(&mut self, key: ItemKey, now: MonotonicTime) {
         if self.get(key).is_some_and(|item| item.class < Class::Needed && item.used_at < now) {
-            self.update(key, |item| item.used_at = now);
+            let limit = self.limit();
+            self.update(key, |item| {
+                if item.class == Class::Idle && item.bytes <= limit / 2 {
+                    item.class = if key.kind == Kind::Blocks { Class::Ahead } else { Class::Footer };
+                }
+                item.used_at = now;
+            });
         }
     }
 
@@ -185,15 +206,28 @@ impl Items {
         self.excess.take_if(|excess| *excess == key);
     }
 
-    /// Removes the results that no reader has used for `expiry_ms`, and the failures that are older than `backoff_ms`.
-    pub(super) fn expire(&mut self, now: MonotonicTime, expiry_ms: i64, backoff_ms: i64) {
-        let expired = self.keys_where(|item| match &item.content {
-            None => false,
-            Some(Ok(_)) => now.millis_since(item.used_at) >= expiry_ms,
-            Some(Err(_)) => now.millis_since(item.used_at) >= backoff_ms,
-        });
-        for key in expired {
-            self.remove(key);
+    /// Removes the failures that are older than `backoff_ms`, and the results that no reader has used for `expiry_ms`.
+    /// Results become idle after `idle_ms`, which must not be longer than that.
+    pub(super) fn expire(&mut self, now: MonotonicTime, backoff_ms: i64, idle_ms: i64, expiry_ms: i64) {
+        for key in self.unused_for(Class::Footer, backoff_ms, now) {
+            if matches!(self.by_key[&key].content, Some(Err(_))) {
+                self.remove(key);
+            }
+        }
+        for class in [Class::Footer, Class::Ahead, Class::Needed] {
+            for key in self.unused_for(class, idle_ms, now) {
+                match &self.by_key[&key].content {
+                    Some(Err(_)) => {}
+                    // The lost objects may have been restored.
+                    Some(Ok(Loaded::List(nearest))) if !nearest.reaches(key.end) => self.remove(key),
+                    _ => self.update(key, |item| item.class = Class::Idle),
+                }
+            }
+        }
+        for class in [Class::Consumed, Class::Idle] {
+            for key in self.unused_for(class, expiry_ms, now) {
+                self.remove(key);
+            }
         }
     }
 
@@ -205,8 +239,7 @@ impl Items {
         let equal_allowance = self.limit() / (self.protected.holders().count() + newcomers + 1);
         let starved: Vec<_> =
             waiting.iter().filter(|account| self.protected.used_by(account) <= equal_allowance).collect();
-        let is_old = |item: &Item| item.class == Class::Needed && now.millis_since(item.used_at) >= MIN_PROTECTION_MS;
-        for key in self.keys_where(is_old) {
+        for key in self.unused_for(Class::Needed, MIN_PROTECTION_MS, now) {
             let item = &self.by_key[&key];
             let is_above_allowance =
                 self.excess == Some(key) || self.protected.used_by(&item.account) > equal_allowance;
@@ -219,8 +252,9 @@ impl Items {
         }
     }
 
-    fn keys_where(&self, is_wanted: impl Fn(&Item) -> bool) -> Vec<ItemKey> {
-        self.by_key.iter().filter(|(_, item)| is_wanted(item)).map(|(key, _)| *key).collect()
+    fn unused_for(&self, class: Class, millis: i64, now: MonotonicTime) -> Vec<ItemKey> {
+        let unused = self.by_age[class as usize].iter().take_while(|(used_at, _)| now.millis_since(*used_at) >= millis);
+        unused.map(|(_, Reverse(key))| *key).collect()
     }
 
     fn update(&mut self, key: ItemKey, change: impl FnOnce(&mut Item)) {
@@ -234,9 +268,7 @@ impl Items {
     fn attach(&mut self, key: ItemKey, item: Item) {
         self.total_bytes += item.bytes;
         self.count(key, &item, Allowances::add);
-        if item.class < Class::Needed {
-            self.eviction_order.insert((item.class, item.used_at, Reverse(key)));
-        }
+        self.by_age[item.class as usize].insert((item.used_at, Reverse(key)));
         self.by_key.insert(key, item);
     }
 
@@ -244,13 +276,16 @@ impl Items {
         let item = self.by_key.remove(&key)?;
         self.total_bytes -= item.bytes;
         self.count(key, &item, Allowances::release);
-        self.eviction_order.remove(&(item.class, item.used_at, Reverse(key)));
+        self.by_age[item.class as usize].remove(&(item.used_at, Reverse(key)));
         Some(item)
     }
 
     /// Applies `change` to each limit that the item counts against.
     fn count(&mut self, key: ItemKey, item: &Item, change: fn(&mut Allowances<Account>, &Account, usize)) {
         let bytes = if self.excess == Some(key) { 0 } else { item.bytes };
+        if item.class >= Class::Ahead || (item.class == Class::Idle && key.kind == Kind::Blocks) {
+            change(&mut self.unread, &item.account, bytes);
+        }
         if item.class >= Class::Ahead {
             change(&mut self.unconsumed, &item.account, bytes);
         }
@@ -263,9 +298,12 @@ impl Items {
     }
 }
 
-/// Whether one more item fits into an account's allowance. Even the common account leaves a quarter of the limit to
-/// footers and to other accounts.
+/// Whether one more item fits into an account's allowance.
 fn fits(allowances: &Allowances<Account>, account: &Account, bytes: usize) -> bool {
-    allowances.used_by(account) + bytes + ITEM_OVERHEAD_BYTES
-        <= allowances.allowance_of(account).min(allowances.limit() / 4 * 3)
+    allowances.used_by(account) + bytes + ITEM_OVERHEAD_BYTES <= allowance(allowances, account)
+}
+
+/// Even the common account leaves a quarter of the limit to footers and to other accounts.
+fn allowance(allowances: &Allowances<Account>, account: &Account) -> usize {
+    allowances.allowance_of(account).min(allowances.limit() / 4 * 3)
 }

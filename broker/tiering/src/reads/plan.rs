@@ -152,7 +152,7 @@ impl Planner<'_> {
         };
         let Some(group) = nearest.list.find(offset) else { return Break(Step::Failed(nearest.error.clone())) };
         // A list with a hole has to expire even while it is in use, since the lost objects may have been restored.
-        if nearest.list.last().is_some_and(|last| last.name.end >= key.end) {
+        if nearest.reaches(key.end) {
             self.items.touch(key, self.now);
         }
         self.skip_if_older(group.last.name.end, group.max_timestamp)

@@ -1,9 +1,11 @@
 // SPDX-License-Identifier: Apache-2.0
 //! Tests of the read cache with a bucket whose responses arrive in rounds.
 
+use std::collections::VecDeque;
 use std::ops::Range;
 
 use bytes::Bytes;
+use odradek_metadata::BrokerSettings;
 use odradek_model::{LogStart, ObjectEntry, ObjectName, TieredObjects, TieredPhase, TieredState, TopicIdPartition};
 
 use super::*;
@@ -19,12 +21,22 @@ struct World {
     cache: ReadCache<()>,
     objects: Vec<(ObjectEntry, Bytes)>,
     head: usize,
+    /// The bytes of all responses. A load of a list or an index counts with the whole footer.
+    loaded_bytes: usize,
     now: MonotonicTime,
 }
 
 impl World {
     fn new(memory_bytes: usize) -> Self {
         Self::with_batches(memory_bytes, |_| true)
+    }
+
+    /// A cache with the default of `remote.log.read.expiry.ms`.
+    fn with_default_expiry(memory_bytes: usize) -> Self {
+        let mut world = Self::new(memory_bytes);
+        let defaults = BrokerSettings::parse(BTreeMap::new()).unwrap();
+        world.cache.settings.expiry_ms = defaults.number("remote.log.read.expiry.ms");
+        world
     }
 
     fn with_batches(memory_bytes: usize, has_batch: fn(&Offset) -> bool) -> Self {
@@ -42,7 +54,7 @@ impl World {
         let key_prefix = String::new();
         let settings =
             ReadSettings { memory_bytes, read_ahead_bytes: 200_000, expiry_ms: EXPIRY_MS, backoff_ms: 500, key_prefix };
-        Self { cache: ReadCache::new(settings), objects, head: 19, now: MonotonicTime(0) }
+        Self { cache: ReadCache::new(settings), objects, head: 19, loaded_bytes: 0, now: MonotonicTime(0) }
     }
 
     fn query(&self, account: &Account, partition: i32, offset: Offset) -> Query {
@@ -67,6 +79,21 @@ impl World {
         Some(taken.next_offset - 1)
     }
 
+    /// Reads up to four blocks of each partition that has not reached its end, and returns their size.
+    fn fetch(&mut self, account: &Account, positions: &mut [Offset]) -> usize {
+        let mut bytes = 0;
+        for (partition, position) in (0..).zip(positions).filter(|(_, position)| **position < 200) {
+            let query = Query { max_bytes: 1 << 14, ..self.query(account, partition, *position) };
+            if let Answer::Ready { blocks: Some(blocks), .. } = self.cache.find(&query, None, self.now) {
+                let taken = blocks.read(query.offsets.clone(), query.max_bytes, true);
+                self.cache.consume(&query, blocks.end(), &taken, self.now);
+                *position = taken.next_offset;
+                bytes += taken.records.len();
+            }
+        }
+        bytes
+    }
+
     fn start_loads(&mut self) -> Vec<Load> {
         let loads = std::iter::from_fn(|| self.cache.start_load(self.now)).collect();
         assert!(self.cache.memory_bytes() <= self.cache.settings.memory_bytes + MAX_ITEM_BYTES);
@@ -76,6 +103,8 @@ impl World {
     fn respond(&mut self, load: &Load) {
         let (entry, object) = &self.objects[load.entry.name.previous as usize];
         let slice = |range: Range<u64>| object.slice(range.start as usize..range.end as usize);
+        let footer_bytes = (entry.size - entry.record_bytes) as usize;
+        self.loaded_bytes += if matches!(load.part, LoadPart::Blocks(..)) { load.batch_bytes() } else { footer_bytes };
         let header = FooterHeader::from_end(KEY, &entry.name, entry.size, object).unwrap();
         let loaded = match load.part.clone() {
             LoadPart::List => {
@@ -295,4 +324,102 @@ fn the_timestamp_for_lag_needs_no_block_and_outlasts_its_index() {
     assert_eq!((world.cache.find_timestamp(&query, world.now), world.cache.memory_bytes()), (Some(5), 0));
     world.wait(TIMESTAMP_EXPIRY_MS);
     assert!(world.cache.is_idle());
+}
+
+/// All sizes are a 64th of the real ones: blocks of 256 KiB, reads of 1 MiB, and a cache of 128 MiB.
+#[test]
+fn a_consumer_of_48_partitions_advances_in_all_of_them_and_loads_each_byte_about_once_at_any_speed() {
+    const SCALE: usize = 64;
+    for account in [Account::COMMON, Account::user("a")] {
+        for bytes_per_second in [100_000, 2_000_000, 20_000_000] {
+            let mut world = World::with_default_expiry((128 << 20) / SCALE);
+            let (mut positions, mut misses, mut delivered) = ([0; 48], [0; 48], 0);
+            while positions != [200; 48] {
+                let (before, mut running) = (positions, VecDeque::new());
+                // As the broker does, the test responds as soon as one partition has records.
+                let mut bytes = world.fetch(&account, &mut positions);
+                while bytes == 0 {
+                    running.extend(world.start_loads());
+                    world.respond(&running.pop_front().expect("a request without records has a load"));
+                    bytes = world.fetch(&account, &mut positions);
+                }
+                for load in &running {
+                    world.respond(load);
+                }
+                world.settle();
+                for ((missed, before), after) in misses.iter_mut().zip(before).zip(positions) {
+                    *missed = if before == after && after < 200 { *missed + 1 } else { 0 };
+                    assert!(*missed <= 2, "{account} waits at {after} with {bytes_per_second} bytes a second");
+                }
+                delivered += bytes;
+                world.wait((bytes * SCALE * 1000 / bytes_per_second) as i64);
+            }
+            let ratio = world.loaded_bytes as f64 / delivered as f64;
+            assert!(ratio <= 1.3, "{account} loads {ratio} times the bytes at {bytes_per_second} bytes a second");
+        }
+    }
+}
+
+#[test]
+fn blocks_wait_for_a_reader_that_pauses_for_minutes_and_an_idle_cache_frees_its_memory() {
+    let mut world = World::with_default_expiry(1 << 20);
+    assert_eq!(world.consume(&Account::COMMON, 0, 45), None);
+    for offset in 45..55 {
+        world.settle();
+        world.wait(600_000);
+        assert_eq!(world.consume(&Account::COMMON, 0, offset), Some(offset));
+    }
+    world.wait(world.cache.settings.expiry_ms);
+    assert!(world.cache.is_idle());
+}
+
+#[test]
+fn the_blocks_of_readers_that_have_left_give_way_to_a_quick_reader_and_its_read_ahead() {
+    let mut world = World::with_default_expiry(200_000);
+    for partition in 1..100 {
+        world.find(&Account::COMMON, partition, 0);
+    }
+    world.settle();
+    world.wait(MAX_IDLE_MS);
+    let mut misses = 0;
+    for offset in 0..100 {
+        while world.consume(&Account::COMMON, 0, offset).is_none() {
+            misses += 1;
+            assert!(world.settle() > 0, "offset {offset} gets no memory");
+        }
+        world.settle();
+    }
+    assert!(misses <= 10, "{misses} reads had to wait");
+}
+
+#[test]
+fn only_the_request_that_repeats_a_lost_load_is_told_to_wait_for_it() {
+    let mut world = World::new(1 << 20);
+    let query = world.query(&Account::COMMON, 0, 45);
+    let ask = |world: &mut World| {
+        let waiter = Arc::new(());
+        let is_pending = matches!(world.cache.find(&query, Some(&waiter), world.now), Answer::Pending);
+        is_pending.then(|| world.cache.earlier_misses(&waiter))
+    };
+    for earlier in 0..3 {
+        world.settle();
+        world.wait(1000 * EXPIRY_MS);
+        assert_eq!((ask(&mut world), ask(&mut world)), (Some(earlier), Some(0)));
+    }
+    world.settle();
+    assert_eq!(ask(&mut world), None);
+    world.wait(EXPIRY_MS);
+    assert_eq!(ask(&mut world), Some(0), "an answered read is forgotten");
+}
+
+#[test]
+fn a_list_with_a_hole_is_read_again_long_before_other_results_expire() {
+    let mut world = World::with_default_expiry(1 << 20);
+    world.find(&Account::COMMON, 0, 45);
+    let load = world.start_loads().remove(0);
+    let nearest = NearestList { list: ObjectList::new(3), error: missing() };
+    world.cache.finish_load(&load, Ok(Loaded::List(Arc::new(nearest))), world.now);
+    assert!(matches!(world.find(&Account::COMMON, 0, 45), Answer::Failed(_)));
+    world.wait(MAX_IDLE_MS);
+    assert!(matches!(world.find(&Account::COMMON, 0, 45), Answer::Pending));
 }

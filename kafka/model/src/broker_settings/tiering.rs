@@ -166,8 +166,9 @@ pub(super) const SETTINGS: &[BrokerSetting] = &[
     obeyed(
         "remote.log.read.expiry.ms",
         POSITIVE,
-        "10000",
-        "How long records from the bucket stay in memory if no request claims them. Not in Kafka.",
+        "1800000",
+        "How long records from the bucket stay in memory if no request asks for them, and no other read \
+         needs the memory. Not in Kafka.",
     ),
     obeyed(
         "remote.log.request.timeout.ms",

@@ -30,6 +30,7 @@ use crate::tiered_reader::{ReadRequest, TieredRead};
 
 /// The result of a read pass.
 #[derive(Default)]
+#[expect(clippy::struct_excessive_bools, reason = "independent reasons to respond or to wait")]
 pub(super) struct ReadResult {
     /// By partition, in the order of the request.
     pub(super) partitions: Vec<PartitionData>,
@@ -39,6 +40,9 @@ pub(super) struct ReadResult {
     pub(super) revisits: Vec<(usize, Revisit)>,
     /// The ascending places of the partitions whose records are not available yet.
     pub(super) pending: Vec<usize>,
+    /// Whether the response waits for a pending partition although it has records. The client is too slow to find that
+    /// partition's records in the cache with its next request.
+    pub(super) awaits_load: bool,
     pub(super) bytes: usize,
     /// Whether a partition requires an immediate response: an error, a diverging epoch, a preferred read replica, or a
     /// log start for which a follower is awaited.
@@ -59,7 +63,7 @@ impl ReadResult {
         let has_no_partitions = fetch.partitions.is_empty() && !fetch.session.is_watched();
         let min_bytes = if self.pending.is_empty() { fetch.min_bytes } else { 1 };
         let is_enough = self.bytes >= min_bytes || (self.bytes > 0 && self.has_more);
-        self.must_respond || self.is_withheld || is_enough || has_no_partitions
+        self.must_respond || self.is_withheld || (is_enough && !self.awaits_load) || has_no_partitions
     }
 }
 
@@ -215,7 +219,7 @@ pub(super) fn try_read(
     let mut charge =
         is_charged.then(|| broker.limits.reads.charge_available(wanted.min(allowance), wanted.min(SEND_FROM)));
     let mut left = charge.as_ref().map_or(wanted, Charge::bytes);
-    let (mut total, mut copied) = (0, 0);
+    let (mut total, mut copied, mut has_remote) = (0, 0, false);
     let (mut must_respond, mut has_more, mut throttled_bytes) = (false, false, 0);
     let (mut files, mut revisits, mut pending) = (Vec::new(), Vec::new(), Vec::new());
     let mut partitions = Vec::with_capacity(fetch.partitions.len());
@@ -233,6 +237,7 @@ pub(super) fn try_read(
         files.extend(file);
         left = left.saturating_sub(bytes);
         total += bytes;
+        has_remote |= is_remote && bytes > 0;
         throttled_bytes += if partition.is_throttled { bytes } else { 0 };
         let awaits_log_start =
             matches!(source, Ok(ReadSource::Local(view) | ReadSource::Throttled(view, _)) if view.awaits_log_start());
@@ -252,11 +257,14 @@ pub(super) fn try_read(
         Some(charge) => charge.add(copied - charge.bytes()),
         None => {}
     }
+    // Another pass might have to load the remote records of this one again, so they wait only after a further miss.
+    let awaits_load = total > 0 && !pending.is_empty() && fetch.reader.earlier_misses() > u32::from(has_remote);
     Some(ReadResult {
         partitions,
         visible_ends,
         revisits,
         pending,
+        awaits_load,
         bytes: total,
         must_respond,
         is_withheld: false,
