@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 //! The bugs that tests plant in tiered storage, to prove that their checks find them. A release contains none of them.
 
-/// A bug in uploads, in the bucket manager or in a restore.
+/// A bug in uploads, in reads, in the bucket manager or in a restore.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub enum PlantedBug {
     /// The leader proposes an object before its upload has succeeded.
@@ -16,6 +16,8 @@ pub enum PlantedBug {
     ProposalNotRepeated,
     /// The leader continues a chain although compaction has removed tombstones above the chain's end.
     ChainContinuedBelowRemovalOffset,
+    /// A response never waits for a load, even if its client has already come too late for the same blocks.
+    RepeatedLoadNotAwaited,
     /// The bucket manager judges by the current metadata, instead of a snapshot that is old enough.
     DeletesByLiveMetadata,
     /// The bucket manager takes a list that it could not read for an empty one.

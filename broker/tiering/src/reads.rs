@@ -21,7 +21,7 @@ mod turns;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Weak};
 
-use odradek_model::{Account, Allowances, MonotonicTime, Offset, Timestamp};
+use odradek_model::{Account, Allowances, MonotonicTime, Offset, Planted, Timestamp};
 
 use self::ahead::ReadAhead;
 use self::items::{Class, Items};
@@ -30,6 +30,7 @@ pub use self::load::{Goal, Load, LoadPart, Loaded, Query};
 use self::misses::Misses;
 use self::plan::{Cursor, Planner, Step};
 use self::turns::{Ticket, Turns};
+use crate::PlantedBug;
 use crate::blocks::{Blocks, RemoteBatches};
 use crate::error::RemoteError;
 
@@ -136,6 +137,7 @@ pub struct ReadCache<W> {
     timestamps: BTreeMap<(ChainId, Offset), (Timestamp, MonotonicTime)>,
     deferred: Vec<Weak<W>>,
     woken: Vec<Weak<W>>,
+    planted: Planted<PlantedBug>,
 }
 
 impl<W> ReadCache<W> {
@@ -153,6 +155,7 @@ impl<W> ReadCache<W> {
             timestamps: BTreeMap::new(),
             deferred: Vec::new(),
             woken: Vec::new(),
+            planted: Planted::default(),
             settings,
         }
     }
@@ -184,6 +187,9 @@ impl<W> ReadCache<W> {
     /// been dropped, or its blocks have left the cache, before the client returned. So the caller should wait for it this
     /// time. Later callers that find the same load running are not told so, and an outage therefore delays few requests.
     pub fn earlier_misses(&self, waiter: &Arc<W>) -> u32 {
+        if self.planted.has(PlantedBug::RepeatedLoadNotAwaited) {
+            return 0;
+        }
         let waiter = Arc::downgrade(waiter);
         let own = self.repeated.values().filter(|(starter, _)| starter.ptr_eq(&waiter));
         own.map(|(_, misses)| *misses).max().unwrap_or(0)

@@ -319,6 +319,8 @@ happenings! {
         LateObjectKept,
         /// A restored partition was not read after the adoption, because the rules may give it another chain than the original's.
         AdoptionExcused,
+        /// A consumer with long pauses got remote records together with local ones.
+        SlowConsumerAdvanced,
     }
     /// In the histories with backups and restores.
     BACKUP {

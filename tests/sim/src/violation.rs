@@ -268,6 +268,8 @@ pub enum ViolationKind {
     UploadsStuck,
     /// After the faults, a replica keeps segments that it should have deleted.
     LocalSegmentsKept,
+    /// A partition of a consumer with long pauses gets no records, although its leader and the store are healthy.
+    SlowConsumerStarved,
     /// After the faults, a replica does not know a producer whose batches are in the bucket.
     ProducerStateLost,
     /// After the faults, the bucket contains an object that nothing needs.

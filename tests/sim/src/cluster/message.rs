@@ -125,6 +125,8 @@ pub(super) enum Request {
         transaction: Option<(Arc<str>, TransactionVersion)>,
     },
     ConsumerFetch(ConsumerFetch),
+    /// One request for several partitions of a topic, with the isolation and the rack of the first.
+    ConsumerFetches(Vec<ConsumerFetch>),
     /// From a client to the coordinator of the group.
     Group(String, GroupRequest),
     /// Offsets in a transaction, from a client to the coordinator of the group.
@@ -234,6 +236,8 @@ pub(super) enum Response {
     Metadata(Option<Vec<PartitionMetadata>>),
     Produce(Result<ProducedBatch, ClientError>),
     ConsumerFetch(Result<FetchedRecords, ClientError>),
+    /// In the order of the request.
+    ConsumerFetches(Vec<Result<FetchedRecords, ClientError>>),
     LatestOffset(Result<Offset, ClientError>),
     /// The offset is -1 if all records are older.
     OffsetByTime(Result<Offset, ClientError>),

@@ -247,7 +247,9 @@ impl World {
         }
         let temporary_settings =
             if has_backup && !tiered.starts_tiered { Vec::new() } else { tiered.topic_settings(true) };
-        Plan { partitions: 1, temporary_settings, ..plan }
+        // The slow consumer needs two partitions with the same leader.
+        let partitions = if tiered.has_slow_consumer { 4 } else { 1 };
+        Plan { temporary_settings, partitions, ..plan }
     }
 
     fn plan(&self) -> Plan {

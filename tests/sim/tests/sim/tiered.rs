@@ -9,8 +9,9 @@ use odradek_sim::Happening;
 use odradek_sim::ViolationKind::{
     AdoptionIncomplete, DeletedBeforeUpload, FalseOutOfRange, FormerLeaderCommitted, HeadBelowRemovalOffset, JobLost,
     LeaderBelowTieredEnd, LiveObjectDeleted, LiveObjectMissing, LogStartRoseWithoutReason, ObjectDeletedEarly,
-    ProducerStateLost, SnapshotIncomplete, TieredOutcomeDiffers, TieredRecordsDiffer, TieredStateWentBack,
-    TieredTransactionOpen, UnprovenOrphanDeleted, UploadedRecordUnreadable, UploadsStuck, WrongQueueCounts,
+    ProducerStateLost, SlowConsumerStarved, SnapshotIncomplete, TieredOutcomeDiffers, TieredRecordsDiffer,
+    TieredStateWentBack, TieredTransactionOpen, UnprovenOrphanDeleted, UploadedRecordUnreadable, UploadsStuck,
+    WrongQueueCounts,
 };
 use odradek_sim::cluster::Emphasis::{Calm, Churn, Elections};
 use odradek_sim::cluster::Planted::{Controller, Partition, Server, Tiering};
@@ -60,6 +61,11 @@ fn a_cluster_on_restored_volumes_has_a_bucket_conflict_and_then_adopts_the_uploa
     check_all(("ODRADEK_ADOPTION_SEEDS", 1), with_restored_volumes, run, &[&expected]);
 }
 
+#[test]
+fn a_consumer_with_long_pauses_advances_in_a_remote_partition_beside_a_local_one() {
+    check_all(("ODRADEK_SLOW_CONSUMER_SEEDS", 3), with_slow_consumer, run, &[&[Happening::SlowConsumerAdvanced]]);
+}
+
 /// A history in which only the network and the store fail, and nothing deletes records. `adjust` adds what a bug needs.
 fn quiet(
     seed: u64,
@@ -88,6 +94,13 @@ fn with_slow_store(seed: u64) -> Profile {
         local_retention: LocalRetention::Bytes(0),
         ..tiered
     })
+}
+
+/// Only the active segments stay on the volumes.
+fn with_slow_consumer(seed: u64) -> Profile {
+    let adjust =
+        |tiered| TieredProfile { has_slow_consumer: true, local_retention: LocalRetention::Bytes(1), ..tiered };
+    quiet(seed, Records, Calm, adjust)
 }
 
 fn with_retention(seed: u64) -> Profile {
@@ -166,6 +179,7 @@ const SEARCHES: &[Search] = &[
     (Tiering(TieringBug::AbortedMissingFromFooter), with_small_objects, &[TieredOutcomeDiffers]),
     (Tiering(TieringBug::ProposalNotRepeated), with_lost_proposals, &[UploadsStuck]),
     (Tiering(TieringBug::ChainContinuedBelowRemovalOffset), with_compaction, &[HeadBelowRemovalOffset]),
+    (Tiering(TieringBug::RepeatedLoadNotAwaited), with_slow_consumer, &[SlowConsumerStarved]),
     (Tiering(TieringBug::DeletesByLiveMetadata), with_retention, &[ObjectDeletedEarly, SnapshotIncomplete]),
     (Tiering(TieringBug::DeletesByUnreadableList), with_deposed_leaders, &[LiveObjectDeleted]),
     (Tiering(TieringBug::DeletesUnprovenOrphan), with_lost_records, &[UnprovenOrphanDeleted]),

@@ -24,8 +24,8 @@ use odradek_server::dispatch::Dispatcher;
 use odradek_transactions::{TransactionError, TransactionRequest, TransactionResponse};
 use odradek_wire::messages::{
     DeleteRecordsPartition, DeleteRecordsRequest, DeleteRecordsTopic, FetchPartition, FetchRequest, FetchTopic,
-    LATEST_TIMESTAMP, ListOffsetsPartition, ListOffsetsRequest, ListOffsetsTopic, PartitionProduceData, ProduceRequest,
-    TopicProduceData,
+    LATEST_TIMESTAMP, ListOffsetsPartition, ListOffsetsRequest, ListOffsetsTopic, PartitionData, PartitionProduceData,
+    ProduceRequest, TopicProduceData,
 };
 use odradek_wire::{ApiKey, ErrorCode, Message, Records, RequestHeader, Text, frame};
 use uuid::Uuid;
@@ -163,7 +163,8 @@ impl Connection {
             Request::Produce { key, records, acks, transaction } => {
                 Response::Produce(self.produce(key, records, acks, transaction).await?)
             }
-            Request::ConsumerFetch(fetch) => Response::ConsumerFetch(self.fetch(fetch).await?),
+            Request::ConsumerFetch(fetch) => Response::ConsumerFetch(self.fetch(&[fetch]).await?.pop()?),
+            Request::ConsumerFetches(fetches) => Response::ConsumerFetches(self.fetch(&fetches).await?),
             Request::LatestOffset { key, leader_epoch, isolation } => Response::LatestOffset(
                 self.list_offset(key, leader_epoch, isolation, LATEST_TIMESTAMP).await.ok_or(ClientError::Retriable),
             ),
@@ -310,15 +311,16 @@ impl Connection {
         })
     }
 
-    async fn fetch(&self, fetch: ConsumerFetch) -> Option<Result<FetchedRecords, ClientError>> {
-        let ConsumerFetch { key, leader_epoch, offset, isolation, rack } = fetch;
-        let partitions = vec![FetchPartition {
-            partition: key.partition,
-            current_leader_epoch: leader_epoch,
-            fetch_offset: offset,
+    async fn fetch(&self, fetches: &[ConsumerFetch]) -> Option<Vec<Result<FetchedRecords, ClientError>>> {
+        let ConsumerFetch { key, isolation, rack, .. } = *fetches.first()?;
+        let partition = |fetch: &ConsumerFetch| FetchPartition {
+            partition: fetch.key.partition,
+            current_leader_epoch: fetch.leader_epoch,
+            fetch_offset: fetch.offset,
             partition_max_bytes: self.host.profile.response_bytes as i32,
             ..FetchPartition::default()
-        }];
+        };
+        let partitions = fetches.iter().map(partition).collect();
         let request = FetchRequest {
             max_wait_ms: FETCH_MAX_WAIT_MS,
             min_bytes: 1,
@@ -327,7 +329,14 @@ impl Connection {
             rack_id: rack.map(rack_name).unwrap_or_default().into(),
             ..FetchRequest::default()
         };
-        let data = self.call(request, FetchRequest::MAX_VERSION).await?.responses.pop()?.partitions.pop()?;
+        let results = self.call(request, FetchRequest::MAX_VERSION).await?.responses.pop()?.partitions;
+        let results: Option<Vec<_>> =
+            fetches.iter().zip(results).map(|(fetch, data)| self.result_of(fetch, data)).collect();
+        results.filter(|results| results.len() == fetches.len())
+    }
+
+    fn result_of(&self, fetch: &ConsumerFetch, data: PartitionData) -> Option<Result<FetchedRecords, ClientError>> {
+        let ConsumerFetch { key, leader_epoch, .. } = *fetch;
         Some(match ErrorCode::from_code(data.error_code)? {
             ErrorCode::None => Ok(FetchedRecords {
                 records: data.records.and_then(Records::into_bytes).unwrap_or_default(),

@@ -69,6 +69,8 @@ pub struct TieredProfile {
     pub loses_all_power: bool,
     /// Whether the topic allows unclean elections, and its two replicas run in turns.
     pub diverges: bool,
+    /// Whether topics have four partitions, and the run ends with a consumer that pauses for long between its requests.
+    pub has_slow_consumer: bool,
     /// If set, all volumes are copied this long after the faults begin. The run ends with their restore and an adoption.
     pub copies_volumes_after_ms: Option<u64>,
 }
@@ -185,6 +187,7 @@ impl TieredProfile {
             repeated_proposals: 100,
             loses_all_power: random.per_mille(if workload == Queue { 100 } else { 250 }),
             diverges: workload == Records && random.per_mille(300),
+            has_slow_consumer: false,
             copies_volumes_after_ms: None,
         }
     }

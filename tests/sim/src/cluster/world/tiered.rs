@@ -9,6 +9,7 @@ mod adoption;
 mod ending;
 mod fetches;
 mod logs;
+mod slow_consumer;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -24,7 +25,7 @@ use self::adoption::Adoption;
 use self::fetches::{OpenFetch, OpenSearch};
 use super::eligible::changed_partitions;
 use super::{Event, World};
-use crate::cluster::message::CallId;
+use crate::cluster::message::{CallId, ClientError, FetchedRecords};
 use crate::cluster::oracle::entries;
 use crate::cluster::oracle::tiered::{CommitFacts, describe_state};
 use crate::cluster::profile::TieredWorkload;
@@ -46,6 +47,8 @@ pub(in crate::cluster) struct TieredRun {
     pub(super) adoption: Adoption,
     fetches: BTreeMap<CallId, OpenFetch>,
     searches: BTreeMap<CallId, OpenSearch>,
+    /// The response to the slow consumer's last request.
+    slow_response: Option<Vec<Result<FetchedRecords, ClientError>>>,
     /// The last line about each replica in the trace.
     traced: BTreeMap<(usize, TopicIdPartition), String>,
 }
@@ -60,6 +63,7 @@ impl TieredRun {
             adoption: Adoption::default(),
             fetches: BTreeMap::new(),
             searches: BTreeMap::new(),
+            slow_response: None,
             traced: BTreeMap::new(),
         }
     }

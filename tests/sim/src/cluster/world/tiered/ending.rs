@@ -60,6 +60,9 @@ impl World {
                 self.check_formerly_compacted(key, &state);
             }
         }
+        if tiered.has_slow_consumer {
+            self.run_slow_consumer();
+        }
     }
 
     /// A topic that was deleted while the controller's clock was ahead is kept until the clock shows that time again

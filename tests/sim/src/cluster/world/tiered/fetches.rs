@@ -67,6 +67,9 @@ impl World {
             let violation = Violation::new(ViolationKind::TieredRecordsDiffer, reason);
             self.sim.check(Err(self.with_replica(id, search.key, violation)));
         }
+        if let Response::ConsumerFetches(results) = response {
+            self.tiered.slow_response = Some(results.clone());
+        }
         let Response::ConsumerFetch(result) = response else { return };
         let Some(open) = self.tiered.fetches.remove(&call) else { return };
         let ConsumerFetch { key, offset, .. } = open.fetch;
