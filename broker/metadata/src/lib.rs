@@ -48,7 +48,9 @@ pub use controller::{
     UpdateFeatureLevelError, bootstrap, decide, default_min_isr, default_min_isr_for_replicas,
     default_replication_factor, effective_min_isr, leaderless_logs, may_stop, ongoing_reassignments, typed_reply,
 };
-pub use dead_letter_topic::{ACCEPTS_DEAD_LETTERS, creates_dead_letter_topic, dead_letter_topic, is_compacted};
+pub use dead_letter_topic::{
+    ACCEPTS_DEAD_LETTERS, DEAD_LETTER_AUTHOR, creates_dead_letter_topic, dead_letter_topic, is_compacted,
+};
 pub use feature::SUPPORTED_FEATURE_LEVEL;
 pub use image::{
     ApplyError, BrokerCapacity, BrokerImage, BrokerSettingsScope, BucketConflict, BucketImage, ClusterRestore,

@@ -10,6 +10,7 @@
 //! - [`client`] calls a share coordinator or the leader of a share partition, on this broker or another one.
 //! - `calls` carries these calls between brokers and answers them.
 //! - `batch_cache`, `letter_limits` and `letter_target` limit the work that clients leave behind.
+//! - `letter_author` checks the permissions of the client that has chosen a dead letter topic.
 //! - `stalls` holds jobs back while this broker may have been replaced.
 mod appended_letters;
 mod batch_cache;
@@ -17,6 +18,7 @@ pub(crate) mod calls;
 pub mod client;
 pub mod events;
 pub(crate) mod leader;
+pub(crate) mod letter_author;
 mod letter_limits;
 mod letter_target;
 mod log_epochs;

@@ -2,10 +2,10 @@
 //! Checks the permissions for setting a group's dead letter topic, and creates that topic automatically.
 //!
 //! The brokers copy records on behalf of the client that changes the setting, so that client must be allowed to copy
-//! the records itself.
+//! the records itself. For topics that the group reads only later, `queues::letter_author` checks this before each write.
 use odradek_metadata::{
-    ACCEPTS_DEAD_LETTERS, AlterSettings, CreateTopicError, CreateTopics, NewTopic, ResourceChanges, SettingOperation,
-    SettingsResource, creates_dead_letter_topic,
+    ACCEPTS_DEAD_LETTERS, AlterSettings, CreateTopicError, CreateTopics, DEAD_LETTER_AUTHOR, NewTopic, ResourceChanges,
+    SettingOperation, SettingsResource, creates_dead_letter_topic,
 };
 use odradek_model::{DEAD_LETTER_TOPIC, TopicId};
 use odradek_net::Flow;
@@ -19,13 +19,15 @@ use crate::authorization::Access;
 use crate::broker::Broker;
 use crate::client_quotas::QuotaClient;
 use crate::error_table::{alter_settings_code, controller_code};
-use crate::queues::client;
+use crate::queues::{client, letter_author};
 use crate::request::RequestContext;
 
 /// The client that changes settings.
 pub(super) struct Administrator {
     pub(super) client: Flow,
     pub(super) access: Access,
+    /// The value for [`DEAD_LETTER_AUTHOR`]. `None` if ACLs do not apply to the client.
+    author: Option<String>,
     quota: Option<QuotaClient>,
     /// For the preparation of all groups of the request.
     deadline: Instant,
@@ -36,20 +38,43 @@ impl Administrator {
         Self {
             client: context.client(),
             access: context.access.clone(),
+            author: (!context.access.is_unlimited())
+                .then(|| letter_author::encode(context.connection.principal(), context.connection.address.ip())),
             quota: broker.client_quotas.administrator(context.connection, context.client_id()),
             deadline: Instant::now() + 2 * client::TIMEOUT,
         }
     }
 
-    /// Does nothing unless the changes concern dead letters. The controller checks the topic afterwards.
+    /// Does nothing unless the changes concern dead letters. Adds their author to the changes. The controller checks the topic
+    /// afterwards.
     pub(super) async fn prepare(
+        &self,
+        broker: &Broker,
+        changes: &mut ResourceChanges,
+        validate_only: bool,
+    ) -> Result<(), ApiError> {
+        if self.check_and_create_topic(broker, changes, validate_only).await? {
+            let operation = match &self.author {
+                Some(author) => SettingOperation::Set(Some(author.clone())),
+                None => SettingOperation::Delete,
+            };
+            changes.changes.push((DEAD_LETTER_AUTHOR.to_owned(), operation));
+        }
+        Ok(())
+    }
+
+    /// Returns whether the changes concern a dead letter topic.
+    async fn check_and_create_topic(
         &self,
         broker: &Broker,
         changes: &ResourceChanges,
         validate_only: bool,
-    ) -> Result<(), ApiError> {
-        let SettingsResource::Group(group) = &changes.resource else { return Ok(()) };
-        let Some(topic) = affected_topic(broker, group, changes) else { return Ok(()) };
+    ) -> Result<bool, ApiError> {
+        let SettingsResource::Group(group) = &changes.resource else { return Ok(false) };
+        if changes.changes.iter().any(|(name, _)| name == DEAD_LETTER_AUTHOR) {
+            return Err((ErrorCode::InvalidConfig, format!("only brokers can change {DEAD_LETTER_AUTHOR}")));
+        }
+        let Some(topic) = affected_topic(broker, group, changes) else { return Ok(false) };
         let timed_out = || (ErrorCode::RequestTimedOut, "the dead letter topic was not checked in time".to_owned());
         if Instant::now() >= self.deadline {
             return Err(timed_out());
@@ -59,7 +84,7 @@ impl Administrator {
             if creates_dead_letter_topic(&broker.image(), &broker.settings.configured, &topic) {
                 self.create(broker, changes, &topic, validate_only).await?;
             }
-            Ok(())
+            Ok(true)
         });
         prepared.await.map_err(|_| timed_out())?
     }

@@ -4,20 +4,22 @@
 
 use std::time::Duration;
 
-use odradek_harness::TIMEOUT;
-use odradek_metadata::ACCEPTS_DEAD_LETTERS;
+use odradek_harness::{TIMEOUT, wait_until_async};
+use odradek_metadata::{ACCEPTS_DEAD_LETTERS, ControllerCommand, CreateAcls, DEAD_LETTER_AUTHOR};
 use odradek_model::{DEAD_LETTER_TOPIC, Principal, TopicIdPartition};
 use odradek_partition::Isolation;
 use odradek_records::{BatchBuilder, BatchOptions};
-use odradek_security::acl::{Operation, ResourceType};
+use odradek_security::acl::{Acl, Operation, PatternType, Permission, ResourceType};
 use odradek_server::queues::client::read;
 use odradek_share_state::{ShareKey, StateError};
+use odradek_wire::ErrorCode;
 use odradek_wire::messages::{
-    AlterConfigsRequest, AlterShareGroupOffsetsRequest, AlterShareGroupOffsetsRequestPartition,
+    AcknowledgeType, AlterConfigsRequest, AlterShareGroupOffsetsRequest, AlterShareGroupOffsetsRequestPartition,
     AlterShareGroupOffsetsRequestTopic, ConfigResourceType, DeleteGroupsRequest, DeleteShareGroupOffsetsRequest,
-    DeleteShareGroupOffsetsRequestTopic, DescribeShareGroupOffsetsRequest, DescribeShareGroupOffsetsRequestGroup,
-    DescribeShareGroupOffsetsRequestTopic, DescribedShareGroup, IncrementalAlterConfigsRequest, JoinGroupRequest,
-    ListGroupsRequest, ReplacedConfig, ReplacedConfigs, ShareGroupDescribeRequest, ShareGroupHeartbeatRequest,
+    DeleteShareGroupOffsetsRequestTopic, DeleteTopicState, DeleteTopicsRequest, DescribeShareGroupOffsetsRequest,
+    DescribeShareGroupOffsetsRequestGroup, DescribeShareGroupOffsetsRequestTopic, DescribedShareGroup,
+    IncrementalAlterConfigsRequest, JoinGroupRequest, ListGroupsRequest, ReplacedConfig, ReplacedConfigs,
+    ShareGroupDescribeRequest, ShareGroupHeartbeatRequest,
 };
 use tokio::runtime::Handle;
 use tokio::time::{Instant, sleep};
@@ -39,6 +41,11 @@ async fn cluster(more: &[(&str, &str)]) -> (Cluster, ShareKey) {
         consumer_groups::cluster(&[more, &[("share.coordinator.state.topic.num.partitions", "1")]].concat()).await;
     cluster.broker.queues.spawn_tasks(&Handle::current(), &TaskTracker::new(), &CancellationToken::new());
     allow(&cluster, "alice", Operation::Read, ResourceType::Topic, "open");
+    let key = add_jobs(&cluster).await;
+    (cluster, key)
+}
+
+async fn add_jobs(cluster: &Cluster) -> ShareKey {
     let topic = cluster.image().topic("open").unwrap().id;
     let mut batch = BatchBuilder::new(BatchOptions::default());
     for hours in [3, 2, 1] {
@@ -48,7 +55,7 @@ async fn cluster(more: &[(&str, &str)]) -> (Cluster, ShareKey) {
     request.topic_data[0].topic_id = topic.0;
     request.topic_data[0].partition_data[0].records = Some(batch.build());
     assert_eq!(code(&cluster.ask(&request, 13).await), 0);
-    (cluster, ShareKey { group: "g".into(), partition: TopicIdPartition { topic, partition: 0 } })
+    ShareKey { group: "g".into(), partition: TopicIdPartition { topic, partition: 0 } }
 }
 
 fn heartbeat(topic: &str, member_epoch: i32) -> ShareGroupHeartbeatRequest {
@@ -246,6 +253,78 @@ async fn only_a_client_that_may_copy_the_records_changes_the_settings_of_dead_le
         assert_eq!(set_as_bob(&cluster, DEAD_LETTER_TOPIC, "dlq.g", false).await, code);
         assert_eq!(set_as_bob(&cluster, "errors.deadletterqueue.copy.record.enable", "true", false).await, code);
         assert_eq!(set_as_bob(&cluster, "share.retry.backoff.ms", "1", false).await, 0);
+    }
+}
+
+/// Lets `bob` choose the dead letter topic while the group has no existing topic. He may not read the topic `open`.
+async fn divert_dead_letters(cluster: &Cluster) {
+    cluster.topic("dlq.g", &[&[0]]).await;
+    let enable = changes(ConfigResourceType::Topic.into(), "dlq.g", &[(ACCEPTS_DEAD_LETTERS, SET, Some("true"))]);
+    assert_eq!(alter_one(cluster, enable).await.0, 0);
+    allow(cluster, "bob", Operation::All, ResourceType::Group, "g");
+    allow(cluster, "bob", Operation::All, ResourceType::Topic, "dlq.g");
+    assert_eq!(set_as_bob(cluster, DEAD_LETTER_TOPIC, "dlq.g", false).await, 0);
+}
+
+fn letters(cluster: &Cluster) -> i64 {
+    cluster.broker.replicas.topic("dlq.g").unwrap().partition(0).unwrap().log_end()
+}
+
+/// Rejects a job, and checks that its letter is not written.
+async fn assert_letter_waits(cluster: &Cluster, key: &ShareKey) {
+    let mut worker = Worker::new(&cluster.broker, key, "m");
+    assert_eq!(worker.take().await, [(0, 2, 1)]);
+    assert_eq!(worker.acknowledge(0, 0, AcknowledgeType::Reject).await, ErrorCode::None);
+    let failures = &cluster.broker.metrics.share.dead_letter_failures;
+    wait_until_async("the letter is attempted", || failures.get() > 1 || letters(cluster) > 0).await;
+    assert_eq!(letters(cluster), 0);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_dead_letter_topic_that_was_set_while_a_topic_was_deleted_gets_no_unreadable_job() {
+    let (cluster, old) = cluster(&[]).await;
+    assert_eq!(reset(&cluster, "alice", "open", 0).await, 0);
+    let topics = vec![DeleteTopicState { name: None, topic_id: old.partition.topic.0 }];
+    let delete = DeleteTopicsRequest { topics, ..DeleteTopicsRequest::default() };
+    assert_eq!(cluster.ask(&delete, 6).await.responses[0].error_code, 0);
+    divert_dead_letters(&cluster).await;
+    cluster.topic("open", &[&[0]]).await;
+    let deadline = Instant::now() + TIMEOUT;
+    while reset(&cluster, "alice", "open", 0).await != 0 {
+        assert!(Instant::now() < deadline, "the group gets no state for the new topic");
+        sleep(Duration::from_millis(5)).await;
+    }
+    let key = add_jobs(&cluster).await;
+    assert_letter_waits(&cluster, &key).await;
+    allow(&cluster, "bob", Operation::Read, ResourceType::Topic, "open");
+    wait_until_async("the letter is written", || letters(&cluster) > 0).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_dead_letter_topic_that_was_set_before_a_subscription_gets_no_unreadable_job() {
+    for removes_bob in [false, true] {
+        let (cluster, key) = cluster(&[]).await;
+        divert_dead_letters(&cluster).await;
+        assert_eq!(set_as_bob(&cluster, DEAD_LETTER_AUTHOR, "127.0.0.1 User:alice", false).await, 40);
+        assert_eq!(reset(&cluster, "alice", "open", 0).await, 0);
+        assert_letter_waits(&cluster, &key).await;
+        if removes_bob {
+            let acl = Acl {
+                resource: ResourceType::Topic,
+                pattern: PatternType::Prefixed,
+                name: "dlq.".to_owned(),
+                principal: "User:bob".to_owned(),
+                host: "*".to_owned(),
+                operation: Operation::All,
+                permission: Permission::Deny,
+            };
+            cluster.decide(&ControllerCommand::CreateAcls(CreateAcls { acls: vec![acl] }));
+        } else {
+            assert_eq!(alter_one(&cluster, set("g", DEAD_LETTER_TOPIC, "dlq.g")).await.0, 0);
+        }
+        wait_until_async("the letter is written", || letters(&cluster) > 0).await;
+        assert_eq!(set_as_bob(&cluster, DEAD_LETTER_TOPIC, "", false).await, 0);
+        assert!(cluster.image().group_settings("g").is_none_or(|own| !own.contains_key(DEAD_LETTER_AUTHOR)));
     }
 }
 

@@ -25,9 +25,8 @@ use tokio::time::{Instant, timeout};
 use self::attempt::LetterAttempt;
 use self::batch::{Obstacle, Origin};
 use crate::error_table::{append_code, produce_code, produce_outcome_code};
-use crate::queues::client;
 use crate::queues::letter_target::LetterTarget;
-use crate::queues::{MAX_LETTER_BYTES, Queues};
+use crate::queues::{MAX_LETTER_BYTES, Queues, client, letter_author};
 
 /// The longest wait for a turn, in which about 15 other groups can each write a letter of the largest size. The next
 /// attempt takes over the place in the order.
@@ -55,21 +54,25 @@ async fn write_batch(
 ) -> Result<Option<LetterProgress>, String> {
     let Some(payer) = current_payer() else { return Ok(None) };
     let replica = queues.replicas.replica(key.partition).ok_or("the partition has moved")?;
-    let config = ShareGroupConfig::new(queues.replicas.image().group_settings(&key.group), &queues.settings.configured);
+    let image = queues.replicas.image();
+    let config = ShareGroupConfig::new(image.group_settings(&key.group), &queues.settings.configured);
     // A job of the dead letter topic itself is where it belongs. Its letter would come back to the group for ever.
     let Some(name) = config.dead_letter_topic.filter(|name| name != replica.topic.as_str()) else {
         return Ok(letters.last().map(|letter| LetterProgress { postponed_below: 0, done_below: letter.last + 1 }));
     };
-    let target = LetterTarget::find(&queues.replicas.image(), &queues.settings, &name, key.partition.partition)?;
+    letter_author::check(&image, &queues.settings, &key.group, replica.topic.as_str(), &name)?;
+    let target = LetterTarget::find(&image, &queues.settings, &name, key.partition.partition)?;
     let origin = Origin {
         replica,
         reader: queues.reader.clone().for_account(payer.account.clone()),
         group: Arc::clone(&key.group),
         copies: config.copy_record,
-        is_replicated: queues.replicas.image().partition(key.partition).is_some_and(|one| one.replicas.len() > 1),
+        is_replicated: image.partition(key.partition).is_some_and(|one| one.replicas.len() > 1),
         needs_keys: target.is_compacted,
         now_ms: queues.replicas.clock.now_ms(),
     };
+    // An attempt can wait for a minute, and must not keep old metadata in memory.
+    drop(image);
     let attempt = Arc::new(LetterAttempt { queues: Arc::clone(queues), origin, letters, target, payer });
     let mut building = pin!(Arc::clone(&attempt).run());
     let deadline = Instant::now() + TURN_TIMEOUT;
