@@ -78,8 +78,12 @@ pub(crate) async fn run(
         limit,
         dry_run,
     };
+    let is_restored = backlog.is_restored;
     let mut redrive = Redrive::plan(client, backlog, request).await?;
     if redrive.is_done() {
+        if is_restored {
+            redrive.store_position(client).await?;
+        }
         return output::print_result(output, redrive.progress(), text);
     }
     let Progress { topics, remaining, .. } = redrive.progress();

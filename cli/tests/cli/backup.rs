@@ -10,6 +10,7 @@ use tempfile::TempDir;
 
 use crate::http::{Console, NOTHING};
 use crate::process::{Dev, error_line, run};
+use crate::queues::{await_jobs, work};
 use crate::tiered_storage::{start, start_error, status};
 use crate::{ONE_OFFSETS_PARTITION, assert_has};
 
@@ -206,6 +207,39 @@ fn a_deleted_topic_can_be_restored_until_it_is_purged() {
     for topic in ["invoices", "copy"] {
         assert_eq!(dev.ok(&["consume", topic, "--exit-at-end"]), "a\nb\n");
     }
+}
+
+#[test]
+fn a_redrive_continues_in_a_restored_dead_letter_topic_and_starts_again_in_a_new_one() {
+    let (dev, _bucket) = start_with_backup();
+    dev.ok(&["queue", "create", "q", "--topic=t", "--partitions=1"]);
+    let fail_four_jobs = |dead: i64| {
+        dev.ok_with(&["produce", "t"], b"a\nb\nc\nd\n");
+        work(&dev, &["-n4", "--acknowledge=reject"]);
+        await_jobs(&dev, [0, 0, 0, dead]);
+    };
+    let redrive = |option: &str| dev.json(&["queue", "redrive", "q", "--yes", option])["redriven"].clone();
+    let delete_and_restore = || {
+        wait_for_backup(&dev);
+        dev.ok(&["topic", "delete", "dlq.t", "--yes"]);
+        dev.ok(&["topic", "restore", "dlq.t"]);
+    };
+    fail_four_jobs(4);
+    // The position passes the first letter, and the third one is sent ahead of it.
+    assert_eq!([redrive("-n1"), redrive("--filter=value=c")], [1, 1]);
+    delete_and_restore();
+    assert_eq!(redrive("-n9"), 2);
+    assert_eq!(dev.ok(&["consume", "t", "--queue=q", "-e"]), "a\nc\nb\nd\n");
+
+    delete_and_restore();
+    assert_eq!(redrive("-n9"), 0);
+    dev.ok(&["group", "reset", "q.redrive", "--to=beginning"]);
+    assert_eq!(redrive("--dry-run"), 4);
+
+    dev.ok(&["topic", "delete", "dlq.t", "--yes"]);
+    dev.ok(&["topic", "create", "dlq.t", "--set=errors.deadletterqueue.group.enable=true"]);
+    fail_four_jobs(8);
+    assert_eq!(redrive("-n9"), 4);
 }
 
 #[test]

@@ -6,13 +6,15 @@
 //! permissions. A redrive therefore writes only to the group's own partitions.
 //!
 //! The position in the dead letter topic is stored as the start offsets of a share group that has no members. Unlike
-//! committed offsets, start offsets do not expire, and they do not carry over to a recreated topic.
+//! committed offsets, start offsets do not expire, and they do not carry over to a recreated topic. The module `trail` finds the
+//! position again in a restored topic.
 //!
 //! The position never passes a letter that a later redrive may want to send, such as one that the filter does not select.
 //! The module `sent` remembers the letters that were sent from beyond such a letter.
 
 mod backlog;
 mod sent;
+mod trail;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::num::NonZeroU32;
@@ -37,6 +39,8 @@ use crate::records::{Cursor, Filter, RecordId, TopicMask, Verdict};
 pub use backlog::{Backlog, source_topic};
 pub(crate) use backlog::{HEADER_PREFIX, letter_header};
 pub(crate) use sent::SENT_LETTERS_SUFFIX;
+use trail::Fingerprint;
+pub(crate) use trail::fingerprint;
 
 /// After a crash, the letters of about this time are copied again.
 const STORE_INTERVAL: Duration = Duration::from_secs(1);
@@ -129,7 +133,7 @@ pub struct Redrive {
     cursor: Cursor,
     transactions: TransactionLookup,
     /// The letters that are read but not handled yet. All belong to one partition.
-    letters: VecDeque<(RecordId, Letter)>,
+    letters: VecDeque<(RecordId, Fingerprint, Letter)>,
     /// The first letter in each partition that is kept for a later redrive.
     first_kept: BTreeMap<i32, Offset>,
     /// The positions that were stored last, and when.
@@ -205,9 +209,12 @@ impl Redrive {
         if self.stored.as_ref().is_none_or(|(_, time)| time.elapsed() >= STORE_INTERVAL) {
             self.store_position(client).await?;
         }
-        if let Some((id, letter)) = self.letters.front().cloned() {
-            Box::pin(self.handle(client, id, letter)).await?;
+        if let Some((id, fingerprint, letter)) = self.letters.front().cloned() {
+            Box::pin(self.handle(client, id, fingerprint, letter)).await?;
             self.letters.pop_front();
+            if !self.first_kept.contains_key(&id.partition) {
+                self.backlog.sent.trail(id.partition).push(id.offset, fingerprint);
+            }
         } else {
             self.read().await?;
         }
@@ -219,12 +226,18 @@ impl Redrive {
     /// The first offset in a partition that is not handled yet.
     fn next_offset(&self, partition: i32, end: Offset) -> Offset {
         match self.letters.front() {
-            Some((id, _)) if id.partition == partition => id.offset,
+            Some((id, ..)) if id.partition == partition => id.offset,
             _ => self.cursor.unread().get(partition).map_or(end, |unread| unread.start),
         }
     }
 
-    async fn handle(&mut self, client: &mut Client, id: RecordId, mut letter: Letter) -> Result<(), Error> {
+    async fn handle(
+        &mut self,
+        client: &mut Client,
+        id: RecordId,
+        fingerprint: Fingerprint,
+        mut letter: Letter,
+    ) -> Result<(), Error> {
         if let Letter::Job(target, _, transaction) = &mut letter {
             *transaction = Box::pin(self.transactions.update(client.config(), target, *transaction)).await?;
         }
@@ -236,7 +249,7 @@ impl Redrive {
             }
             Letter::Job(target, job, JobTransaction::Committed) => {
                 if self.progress.changed {
-                    self.send(client, id, target, job).await?;
+                    self.send(client, id, fingerprint, target, job).await?;
                 }
                 (&mut self.progress.redriven, false)
             }
@@ -264,10 +277,11 @@ impl Redrive {
         &mut self,
         client: &mut Client,
         id: RecordId,
+        fingerprint: Fingerprint,
         target: TopicPartition,
         job: NewRecord,
     ) -> Result<(), Error> {
-        let (is_ahead, timestamp) = (self.first_kept.contains_key(&id.partition), job.timestamp);
+        let is_ahead = self.first_kept.contains_key(&id.partition);
         if is_ahead {
             self.backlog.sent.prepare_insert(client).await?;
         }
@@ -278,7 +292,7 @@ impl Redrive {
             return Err(Error::Conflict(format!("cannot redrive offset {offset} of {topic}-{partition}: {error}")));
         }
         if is_ahead {
-            self.backlog.sent.insert(id, timestamp);
+            self.backlog.sent.insert(id, fingerprint);
         }
         Ok(())
     }
@@ -307,6 +321,8 @@ impl Redrive {
         }
         let is_ahead = |id: RecordId| positions.get(&name(id.partition)).is_some_and(|position| id.offset >= *position);
         self.backlog.sent.store(client, is_ahead).await?;
+        let warning = Box::pin(self.backlog.sent.store_trails(client)).await;
+        self.progress.missing.extend(warning);
         self.stored = Some((positions, Instant::now()));
         Ok(())
     }
@@ -314,17 +330,17 @@ impl Redrive {
     async fn read(&mut self) -> Result<(), Error> {
         let mut bytes = 0;
         let step = self.cursor.step(&self.request.mask, |partition, record| {
-            let id = RecordId { partition, offset: record.offset };
+            let (id, fingerprint) = (RecordId { partition, offset: record.offset }, fingerprint(&record));
             let letter = if letter_header(&record, b"group") != Some(self.backlog.group.as_str()) {
                 Letter::OfOtherGroup
-            } else if self.backlog.sent.contains(id, record.timestamp) {
+            } else if self.backlog.sent.contains(id, fingerprint) {
                 Letter::AlreadySent
             } else {
                 parse(&record, &self.request, &self.targets)
             };
             bytes += size_of::<Letter>() + if let Letter::Job(_, job, _) = &letter { size_in_memory(job) } else { 0 };
             let is_last = matches!(letter, Letter::SchemaUnavailable(_));
-            self.letters.push_back((id, letter));
+            self.letters.push_back((id, fingerprint, letter));
             if bytes < MAX_BUFFERED_BYTES && !is_last { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
         });
         step.await

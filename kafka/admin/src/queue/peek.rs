@@ -15,7 +15,7 @@ use tokio::time::Instant;
 use crate::error::{Error, topic_name};
 use crate::group;
 use crate::records::{Cursor, Filter, Masked, Ranges, Record, RecordId, TopicMask, Unchecked, Verdict, stored_ranges};
-use crate::redrive::{Backlog, HEADER_PREFIX, letter_header};
+use crate::redrive::{Backlog, HEADER_PREFIX, fingerprint, letter_header};
 
 /// The broker's reasons are shorter. A forged one can have any length.
 const MAX_REASON_CHARACTERS: usize = 100;
@@ -130,7 +130,7 @@ pub async fn peek_dead_letters(
 
 fn is_unsent_letter(backlog: &Backlog, partition: i32, record: &ConsumedRecord<'_>) -> bool {
     letter_header(record, b"group") == Some(backlog.group.as_str())
-        && !backlog.sent.contains(RecordId { partition, offset: record.offset }, record.timestamp)
+        && !backlog.sent.contains(RecordId { partition, offset: record.offset }, fingerprint(record))
 }
 
 impl Peeked {

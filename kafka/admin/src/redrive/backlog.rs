@@ -28,6 +28,9 @@ pub struct Backlog {
     pub(crate) sent: SentLetters,
     /// Whether an earlier redrive has stored a position.
     has_position: bool,
+    /// Whether the position comes from before a restore of the topic. No reset to the beginning takes effect until a redrive
+    /// has stored that position.
+    pub is_restored: bool,
 }
 
 impl Backlog {
@@ -43,12 +46,18 @@ impl Backlog {
             Error::Conflict(format!("group {group} has no dead letter topic; `odradek queue create {group}` adds one"))
         })?)?;
         // Read before the position: a running redrive deletes entries after it has moved the position past them.
-        let sent = Box::pin(SentLetters::load(client, group, &topic)).await?;
+        let mut sent = Box::pin(SentLetters::load(client, group, &topic)).await?;
         let positions = client.share_start_offsets(&format!("{group}{REDRIVE_SUFFIX}")).await?;
-        let (mut starts, mut ranges) = (BTreeMap::new(), Vec::new());
+        let (mut starts, mut ranges, mut is_restored) = (BTreeMap::new(), Vec::new(), false);
         for (index, stored) in stored_ranges(client, &topic).await? {
             let partition = TopicPartition { topic: topic.clone(), partition: index };
-            let start = positions.get(&partition).copied().unwrap_or(0).max(stored.start).min(stored.end);
+            let mut start = positions.get(&partition).copied().unwrap_or(0).max(stored.start).min(stored.end);
+            let restored = Box::pin(sent.adopt(client, &topic, index, stored.clone())).await?;
+            // The brokers start the group at the beginning of a new topic. Any other position was set after the restore.
+            if let Some(position) = restored.filter(|_| start == stored.start) {
+                (start, is_restored) = (position, true);
+            }
+            sent.trail(index).truncate(start);
             starts.insert(partition, start);
             ranges.push((index, start..stored.end));
         }
@@ -59,6 +68,7 @@ impl Backlog {
             ranges: ranges.into_iter().collect(),
             sent,
             has_position: !positions.is_empty(),
+            is_restored,
         })
     }
 

@@ -3,16 +3,20 @@
 //!
 //! Suppose that a filter selects offset 7, but not 5 and 6. The position must stay at 5, and the next redrive must not send
 //! 7 again. The redrive therefore writes the key `0:7 GROUP` to the compacted topic `DEAD_LETTER_TOPIC.redriven`, and deletes
-//! that key once the position has passed 7. The value is the letter's timestamp and the id of its topic, so that the entry
-//! does not apply to another letter that gets the same offset after a truncation or in a recreated topic.
+//! that key once the position has passed 7. The value is the letter's fingerprint and the id of its topic. The entry thus
+//! applies to the same letter in a restored topic, but not to another letter that gets the same offset after a truncation or in
+//! a recreated topic.
+//!
+//! The same topic stores the [`Trail`] of each partition, with keys such as `trail:0 GROUP`.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::ops::ControlFlow;
+use std::ops::{ControlFlow, Range};
 
 use bytes::Bytes;
 use odradek_client::{Acks, Client, NewRecord, TopicWriter};
-use odradek_model::{Timestamp, TopicName};
+use odradek_model::{Offset, TopicName};
 
+use super::trail::{Fingerprint, Trail};
 use crate::error::{Error, topic_name};
 use crate::position::now_ms;
 use crate::records::{Cursor, RecordId, TopicMask, stored_ranges};
@@ -21,12 +25,22 @@ use crate::topic::{self, NewTopic};
 
 /// Follows the name of the dead letter topic in the name of the topic with the entries.
 pub(crate) const SENT_LETTERS_SUFFIX: &str = ".redriven";
-/// Entries of one group. They take about 5 MB, and their ids take another 3 MB while they are being deleted.
+/// Entries of one group. They take about 6 MB, and their ids take another 3 MB while they are being deleted.
 const MAX_ENTRIES: usize = 100_000;
+/// Trails of one group that are read, in at most 1 MiB. A dead letter topic usually has a single partition.
+const MAX_TRAILS: usize = 128;
+const TRAIL_PREFIX: &str = "trail:";
 /// Entries in one write, which stays below 1 MiB even with the longest group id.
 const WRITE_ENTRIES: usize = 1000;
 /// Each redrive reads the whole topic, and compaction leaves the active segment alone, so segments are small.
 const TOPIC_SETTINGS: [(&str, &str); 2] = [("cleanup.policy", "compact"), ("segment.bytes", "4194304")];
+
+#[derive(Clone, Copy, Debug)]
+struct Entry {
+    fingerprint: Fingerprint,
+    /// Whether the letter was in an earlier topic with the same name. This topic may have another letter at its offset.
+    is_inherited: bool,
+}
 
 #[derive(Debug, Default)]
 pub(crate) struct SentLetters {
@@ -34,9 +48,13 @@ pub(crate) struct SentLetters {
     group: String,
     /// The id of the dead letter topic.
     source_id: String,
-    entries: BTreeMap<RecordId, Timestamp>,
+    entries: BTreeMap<RecordId, Entry>,
     /// The entries that were added or removed since the last write.
     unstored: BTreeSet<RecordId>,
+    /// The trail of each partition.
+    trails: BTreeMap<i32, Trail>,
+    /// Whether a write of trails has failed, so that this redrive attempts no more.
+    skips_trails: bool,
     /// Whether the account may not even find out if the topic exists.
     is_hidden: bool,
     /// Whether the topic contains records that no redrive has written.
@@ -70,17 +88,80 @@ impl SentLetters {
 
     fn replay(&mut self, key: &[u8], value: &[u8]) {
         let [key, value] = [key, value].map(|bytes| str::from_utf8(bytes).unwrap_or_default());
+        if let Some((partition, group)) = key.strip_prefix(TRAIL_PREFIX).and_then(|rest| rest.split_once(' '))
+            && let Ok(partition) = partition.parse::<i32>()
+        {
+            if group == self.group {
+                self.trails.remove(&partition);
+                let trail = Trail::decode(value, &self.source_id).filter(|_| self.trails.len() < MAX_TRAILS);
+                self.trails.extend(trail.map(|trail| (partition, trail)));
+            }
+            return;
+        }
         let entry = key.split_once(' ').and_then(|(id, group)| Some((id.parse::<RecordId>().ok()?, group)));
         self.is_foreign |= entry.is_none() && !value.is_empty();
         let Some((id, _)) = entry.filter(|(_, group)| *group == self.group) else { return };
         self.entries.remove(&id);
-        if let Some((timestamp, source_id)) = value.split_once(' ')
-            && source_id == self.source_id
-            && let Ok(timestamp) = timestamp.parse::<Timestamp>()
+        if let Some((fingerprint, source_id)) = value.split_once(' ')
+            && let Ok(fingerprint) = Fingerprint::from_str_radix(fingerprint, 16)
             && self.entries.len() < MAX_ENTRIES
         {
-            self.entries.insert(id, timestamp);
+            self.entries.insert(id, Entry { fingerprint, is_inherited: source_id != self.source_id });
         }
+    }
+
+    /// Compares what is known about an earlier topic with a partition of `source`, which contains the offsets `stored`. If the
+    /// partition was restored, returns the offset after the letters that the position had passed.
+    pub(super) async fn adopt(
+        &mut self,
+        client: &Client,
+        source: &TopicName,
+        partition: i32,
+        stored: Range<Offset>,
+    ) -> Result<Option<Offset>, Error> {
+        let beyond_end = RecordId { partition, offset: stored.end }..=RecordId { partition, offset: Offset::MAX };
+        let obsolete: Vec<_> =
+            self.entries.range(beyond_end).filter(|(_, entry)| entry.is_inherited).map(|(id, _)| *id).collect();
+        for id in obsolete {
+            self.entries.remove(&id);
+            self.unstored.insert(id);
+        }
+        match self.trails.get_mut(&partition) {
+            Some(trail) => trail.adopt(client, source, partition, stored).await,
+            None => Ok(None),
+        }
+    }
+
+    /// The trail of a partition, which is empty at first.
+    pub(super) fn trail(&mut self, partition: i32) -> &mut Trail {
+        self.trails.entry(partition).or_default()
+    }
+
+    /// Writes the trails that have changed. Only a restore needs them, so a failure does not end the redrive, and is returned
+    /// once as a warning. Can be cancelled and repeated.
+    pub(super) async fn store_trails(&mut self, client: &mut Client) -> Option<String> {
+        if self.is_hidden || self.skips_trails {
+            return None;
+        }
+        let error = self.write_trails(client).await.err()?;
+        self.skips_trails = true;
+        Some(format!(
+            "If the dead letter topic is ever restored from a backup, the next redrive repeats these letters: {error}."
+        ))
+    }
+
+    async fn write_trails(&mut self, client: &mut Client) -> Result<(), Error> {
+        let changed: Vec<_> =
+            self.trails.iter().filter(|(_, trail)| trail.is_unstored).map(|(partition, _)| *partition).collect();
+        for partition in changed {
+            self.connect(client).await?;
+            let key = Some(Bytes::from(format!("{TRAIL_PREFIX}{partition} {}", self.group)));
+            let value = self.trails[&partition].encode(&self.source_id).map(Bytes::from);
+            let record = NewRecord { key, value, headers: Vec::new(), timestamp: now_ms() };
+            self.writer.as_mut().expect("the writer is connected").write(vec![record]).await?;
+            self.trail(partition).is_unstored = false;
+        }
+        Ok(())
     }
 
     /// A warning if the entries are unknown.
@@ -94,12 +175,13 @@ impl SentLetters {
         })
     }
 
+    /// The letters that are known to be sent without reading them.
     pub(super) fn ids(&self) -> impl Iterator<Item = RecordId> {
-        self.entries.keys().copied()
+        self.entries.iter().filter(|(_, entry)| !entry.is_inherited).map(|(id, _)| *id)
     }
 
-    pub(crate) fn contains(&self, id: RecordId, timestamp: Timestamp) -> bool {
-        self.entries.get(&id) == Some(&timestamp)
+    pub(crate) fn contains(&self, id: RecordId, fingerprint: Fingerprint) -> bool {
+        self.entries.get(&id).is_some_and(|entry| entry.fingerprint == fingerprint)
     }
 
     /// Fails unless one more entry can be stored. The redrive calls this before it sends the letter.
@@ -112,8 +194,8 @@ impl SentLetters {
         self.connect(client).await
     }
 
-    pub(super) fn insert(&mut self, id: RecordId, timestamp: Timestamp) {
-        self.entries.insert(id, timestamp);
+    pub(super) fn insert(&mut self, id: RecordId, fingerprint: Fingerprint) {
+        self.entries.insert(id, Entry { fingerprint, is_inherited: false });
         self.unstored.insert(id);
     }
 
@@ -142,15 +224,16 @@ impl SentLetters {
     /// The record for an entry, or a tombstone if there is no such entry.
     fn record(&self, id: RecordId) -> NewRecord {
         let key = Some(Bytes::from(format!("{id} {}", self.group)));
-        let value = self.entries.get(&id).map(|timestamp| Bytes::from(format!("{timestamp} {}", self.source_id)));
+        let value =
+            self.entries.get(&id).map(|entry| Bytes::from(format!("{:x} {}", entry.fingerprint, self.source_id)));
         NewRecord { key, value, headers: Vec::new(), timestamp: now_ms() }
     }
 
     async fn connect(&mut self, client: &mut Client) -> Result<(), Error> {
         if self.writer.is_none() {
-            let writer = Box::pin(self.open_writer(client)).await.map_err(|error| {
-                Error::Conflict(format!("cannot record which dead letters were sent ahead of older ones: {error}"))
-            })?;
+            let writer = Box::pin(self.open_writer(client))
+                .await
+                .map_err(|error| Error::Conflict(format!("cannot record which dead letters were sent: {error}")))?;
             self.writer = Some(writer);
         }
         Ok(())
@@ -187,8 +270,11 @@ mod tests {
         {
             sent.replay(key.as_bytes(), format!("{value} new").as_bytes());
         }
-        sent.replay(b"0:2 a b", b"50 old");
-        let found = [1, 2, 3, 4].map(|offset| sent.contains(RecordId { partition: 0, offset }, 50));
-        assert_eq!(found, [true, false, false, false]);
+        // An entry from an earlier topic applies only to the same letter, which a restore has brought back.
+        sent.replay(b"0:5 a b", b"49 old");
+        sent.replay(b"0:6 a b", b"50 old");
+        let found = [1, 2, 3, 4, 5, 6].map(|offset| sent.contains(RecordId { partition: 0, offset }, 0x50));
+        assert_eq!(found, [true, false, false, false, false, true]);
+        assert_eq!(sent.ids().map(|id| id.offset).collect::<Vec<_>>(), [1, 4]);
     }
 }
