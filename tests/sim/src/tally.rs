@@ -226,6 +226,8 @@ happenings! {
         JobRedriven,
         AcknowledgementConfirmed,
         LateAcknowledgementConfirmed,
+        /// A broker confirmed a POSTPONE.
+        JobPostponed,
         /// A broker answered INVALID_RECORD_STATE, and had a reason.
         AcknowledgementRejected,
         /// An acknowledgement got an error after which it may still take effect.

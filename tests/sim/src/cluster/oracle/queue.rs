@@ -25,6 +25,8 @@ use crate::{Happening, Tally, Violation, ViolationKind};
 
 /// A broker must notice a pause of this length.
 const NOTICED_PAUSE_MS: u64 = 1_000;
+/// How long a postponed job stays locked.
+const POSTPONEMENT_MS: u64 = 5_000;
 
 /// The offset and the leader epoch of a job, and the state epoch, since a reset lets the job start again.
 type JobId = (Offset, LeaderEpoch, StateEpoch);
@@ -53,6 +55,23 @@ struct Lock {
     deadline: u64,
     /// False once the worker may have acknowledged the job, or ended its session.
     is_held: bool,
+    /// False once the worker may have ended its session.
+    has_session: bool,
+    /// The POSTPONE acknowledgements that may have taken effect.
+    possible_postponements: usize,
+    /// The end of a confirmed postponement that came before the deadline, or 0.
+    postponed_until: u64,
+}
+
+impl Lock {
+    fn is_postponed_at(&self, now: u64) -> bool {
+        self.has_session && now < self.postponed_until
+    }
+
+    /// The lowest delivery count with which the same broker can deliver the job again.
+    fn lowest_next_count(&self) -> i16 {
+        self.count + i16::from(self.possible_postponements == 0)
+    }
 }
 
 /// An acknowledgement of one offset that a broker has read.
@@ -95,6 +114,8 @@ struct History {
     forgotten_deaths: usize,
     finished: Option<Confirmed>,
     released: Option<Confirmed>,
+    /// The deliveries that must not count as attempts.
+    postponed: Vec<Confirmed>,
     /// From this time on, it is neither locked nor backing off.
     due_at: u64,
 }
@@ -180,6 +201,9 @@ impl QueueChecker {
             count,
             deadline: given.now + self.profile.lock_ms,
             is_held: true,
+            has_session: true,
+            possible_postponements: 0,
+            postponed_until: 0,
         };
         let previous = self.locks.insert((broker, job.offset), lock);
         if let Some((kind, problem)) = self.find_problem(job, &lock, previous) {
@@ -220,6 +244,7 @@ impl QueueChecker {
         let released = history.released.filter(is_known);
         let previous = previous.filter(|previous| previous.job == lock.job && self.is_remembered(previous, process));
         let held = previous.filter(|previous| previous.is_held);
+        let attempts = lock.delivery + 1 - history.postponed.iter().filter(|confirmed| is_known(confirmed)).count();
         Some(if lock.leader_epoch == self.leader_epoch && self.epochs.is_replaced(lock.job.2) {
             (ViolationKind::StateEpochFell, "comes from state that was reset or deleted")
         } else if job.offset < self.epochs.lowest_start(lock.job.2, self.unclean_epoch) {
@@ -243,13 +268,12 @@ impl QueueChecker {
             && held.is_some_and(|held| now < held.deadline + self.backoff_ms(held.count))
         {
             (ViolationKind::JobDeliveredEarly, "comes during the back-off of its expired lock")
-        } else if !(1..=self.profile.delivery_limit.min(lock.delivery as i16 + 1)).contains(&lock.count) {
+        } else if previous.is_some_and(|previous| previous.is_postponed_at(now)) {
+            (ViolationKind::JobDeliveredEarly, "comes while it is postponed")
+        } else if !(1..=self.profile.delivery_limit.min(attempts as i16)).contains(&lock.count) {
             (ViolationKind::WrongDeliveryCount, "has too high a delivery count")
-        } else if released
-            .map(|released| released.lock)
-            .into_iter()
-            .chain(previous)
-            .any(|earlier| lock.count <= earlier.count)
+        } else if released.is_some_and(|released| lock.count <= released.lock.count)
+            || previous.is_some_and(|previous| lock.count < previous.lowest_next_count())
         {
             (ViolationKind::WrongDeliveryCount, "has too low a delivery count")
         } else {
@@ -262,8 +286,14 @@ impl QueueChecker {
         for lock in
             self.locks.values_mut().filter(|lock| (lock.given.worker, lock.given.process) == (at.worker, at.process))
         {
-            lock.is_held = false;
+            (lock.is_held, lock.has_session) = (false, false);
         }
+    }
+
+    /// The present state of a lock, unless its broker has delivered the offset again.
+    fn current_lock(&mut self, lock: &Lock) -> Option<&mut Lock> {
+        let current = self.locks.get_mut(&(lock.given.process.broker, lock.job.0));
+        current.filter(|current| (current.job, current.delivery) == (lock.job, lock.delivery))
     }
 
     /// A broker reads an acknowledgement, which may take effect whether or not a response follows.
@@ -284,6 +314,10 @@ impl QueueChecker {
             } else {
                 lock.is_held = false;
             }
+            if verdict == AcknowledgeType::Postpone {
+                lock.possible_postponements += 1;
+                history.due_at = history.due_at.max(read.now + POSTPONEMENT_MS);
+            }
         }
         acknowledgement
     }
@@ -294,6 +328,13 @@ impl QueueChecker {
             let endings = &mut self.jobs.entry(lock.job).or_default().endings;
             if let Some(place) = endings.iter().position(|other| *other == ending) {
                 endings.remove(place);
+            }
+        }
+        for one in acknowledgements.iter().filter(|one| one.verdict == AcknowledgeType::Postpone) {
+            if let Some(lock) = one.lock
+                && let Some(current) = self.current_lock(&lock)
+            {
+                current.possible_postponements -= 1;
             }
         }
     }
@@ -354,11 +395,19 @@ impl QueueChecker {
         let (is_kept, history) = (self.is_kept(&confirmed), self.jobs.entry(lock.job).or_default());
         match verdict {
             AcknowledgeType::Renew => {
-                let current = self.locks.get_mut(&(read.process.broker, lock.job.0));
-                if let Some(current) =
-                    current.filter(|current| (current.job, current.delivery) == (lock.job, lock.delivery))
-                {
-                    current.deadline = current.deadline.max(read.now + self.profile.lock_ms);
+                let deadline = read.now + self.profile.lock_ms;
+                if let Some(current) = self.current_lock(&lock) {
+                    current.deadline = current.deadline.max(deadline);
+                }
+            }
+            AcknowledgeType::Postpone => {
+                history.postponed.push(confirmed);
+                // This delivery has not ended the job, even if it was the last attempt.
+                history.endings.retain(|ending| ending.delivery != lock.delivery);
+                self.tally.note(Happening::JobPostponed);
+                // If the lock has expired, the job is available at once.
+                if let Some(current) = self.current_lock(&lock).filter(|_| !is_late) {
+                    current.postponed_until = read.now + POSTPONEMENT_MS;
                 }
             }
             AcknowledgeType::Release if !is_dead => history.released = Some(confirmed),

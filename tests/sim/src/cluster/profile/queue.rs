@@ -20,6 +20,8 @@ pub struct QueueProfile {
     pub is_compacted: bool,
     /// Whether batches of jobs are damaged on running leaders.
     pub damages_jobs: bool,
+    /// Whether workers sometimes postpone a job, as they do while the schema registry fails.
+    pub postpones: bool,
     /// Whether a share partition may have only four waiting ranges, so that delayed ranges are joined.
     pub has_few_ranges: bool,
     /// Whether the group is reset, and its state deleted, while the workers are away. That can hide an earlier loss.
@@ -42,8 +44,10 @@ impl Profile {
         let emphases = [Calm, Restarts, Network, Disks, Churn, Elections, Faultless];
         let profile = Self::with_queue(seed, emphases[seed as usize % emphases.len()]).with_random_stalls(seed);
         let damages = profile.emphasis != Faultless && Random::new(seed ^ 0xda3a).per_mille(300);
+        let postpones = Random::new(seed ^ 0x9057).per_mille(250);
         // Replicas that run in turns cannot repair each other.
-        let queue = profile.queue.map(|queue| QueueProfile { damages_jobs: damages && !queue.diverges, ..queue });
+        let queue =
+            profile.queue.map(|queue| QueueProfile { damages_jobs: damages && !queue.diverges, postpones, ..queue });
         Self { queue, ..profile }
     }
 
@@ -62,6 +66,7 @@ impl Profile {
             blocks_dead_letters: random.per_mille(300),
             is_compacted: random.per_mille(250),
             damages_jobs: false,
+            postpones: false,
             has_few_ranges: has_faults && random.per_mille(250),
             resets: random.per_mille(400),
             diverges: has_faults && random.per_mille(250),

@@ -208,8 +208,11 @@ impl QueueChecker {
         let Some(counts) = described.queue.as_ref().filter(|_| described.leader_epoch >= self.leader_since) else {
             return Ok(());
         };
-        let held = self.locks.values().filter(|lock| lock.is_held && self.is_remembered(lock, leader));
-        let held = held.filter(|lock| lock.given.now < during.start && during.end < lock.deadline).count();
+        let locks =
+            self.locks.values().filter(|lock| lock.given.now < during.start && self.is_remembered(lock, leader));
+        let held = locks
+            .filter(|lock| (lock.is_held && during.end < lock.deadline) || lock.is_postponed_at(during.end))
+            .count();
         self.tally.add(Happening::LocksCounted, held as u64);
         if counts.locked < held as i64 {
             return Err(Violation::new(ViolationKind::WrongQueueCounts, format!("{held} jobs are locked: {counts:?}")));

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! A member of the share group. It accepts, releases, rejects and renews jobs, outlasts their locks, and crashes.
+//! A member of the share group. It accepts, releases, rejects, postpones and renews jobs, outlasts their locks, and crashes.
 //!
 //! It keeps a session with each leader, with one request in flight. Unlike most clients, it still acknowledges its jobs after
 //! it has lost a connection, so the broker has to decide whether they are its own.
@@ -263,6 +263,7 @@ impl Session {
 
     fn start_jobs(&mut self, context: &mut Context, response: &ShareFetchResponse) {
         let (now, lock_ms, is_draining) = (context.now, context.queue.lock_ms, context.phase == Phase::Draining);
+        let may_postpone = context.queue.postpones && !is_draining;
         for topic in &response.responses {
             for data in &topic.partitions {
                 context.metadata.is_stale |= data.error_code != 0;
@@ -271,6 +272,7 @@ impl Session {
                 for (job, _) in record::acquired_jobs(data) {
                     let verdict = match job.content.map(|(number, _)| record::key_of(number)) {
                         None => AcknowledgeType::Gap,
+                        Some(_) if may_postpone && random.per_mille(100) => AcknowledgeType::Postpone,
                         // Jobs with these keys always fail. In the end they are rejected, which needs no back-off.
                         Some(0..3) if !is_draining => AcknowledgeType::Release,
                         Some(0..6) => AcknowledgeType::Reject,
