@@ -4,14 +4,29 @@
 //!
 //! If several replicas are damaged in different places, these files may contain the only intact copy of a batch.
 
+use crate::damage::{ChecksumMatch, MAGIC, MAGIC_AT, find_batch_end};
 use crate::error::{AppendError, LogError};
 use crate::file_names::CUT_SUFFIX;
 use crate::log::Log;
+use crate::planted::Planted;
 use crate::reader::LogReader;
 use crate::scan::{BatchScanner, ScanError};
-use odradek_disk::{DiskError, DiskFile, OpenMode};
+use odradek_disk::{Disk, DiskError, DiskFile, OpenMode};
 use odradek_model::{LeaderEpoch, Offset, Timestamp};
-use odradek_records::{BatchHeader, Batches, LENGTH_PREFIX_BYTES};
+use odradek_records::{Batch, BatchHeader, Batches, HEADER_BYTES, LENGTH_PREFIX_BYTES, MAX_DECOMPRESSED_BYTES};
+use std::path::PathBuf;
+
+/// The search for the end of a damaged batch stops after this many bytes, the size of the largest request.
+const MAX_BATCH_BYTES: u64 = (HEADER_BYTES + MAX_DECOMPRESSED_BYTES) as u64;
+/// The length field of a batch without records.
+const MIN_BATCH_LENGTH: u32 = (HEADER_BYTES - LENGTH_PREFIX_BYTES) as u32;
+
+/// A file that begins where recovery has cut the log, or at the start of a later segment.
+struct CutFile {
+    first_offset: Offset,
+    path: PathBuf,
+    size: u64,
+}
 
 impl LogReader {
     /// Reads about `max_bytes` of successive intact batches from the cut files, beginning with the batch that contains
@@ -20,20 +35,38 @@ impl LogReader {
     /// # Errors
     /// Fails if the directory or a file cannot be read.
     pub fn read_cut_files(&self, offset: Offset, max_bytes: usize) -> Result<Vec<u8>, DiskError> {
-        let (disk, dir) = (self.shared.disk(), &self.shared.directory.path);
-        let entries = disk.list(dir)?;
-        let first_offset = |name: &str| name.strip_suffix(CUT_SUFFIX)?.parse::<Offset>().ok();
-        let mut files: Vec<_> = entries.iter().filter_map(|entry| Some((first_offset(&entry.name)?, entry))).collect();
-        files.sort_by_key(|(first, _)| *first);
-        for (first, entry) in files.into_iter().rev().filter(|(first, _)| *first <= offset) {
-            let file = disk.open(&dir.join(&entry.name), OpenMode::Read)?;
-            let batches = read_batches(&*file, (first, entry.len), offset, max_bytes)?;
+        for cut in self.list_cut_files()?.iter().rev().filter(|cut| cut.first_offset <= offset) {
+            let (mut found, mut end) = (Vec::new(), None);
+            cut.visit_batches(self.shared.disk(), |position, batch| {
+                if end.is_none() && batch.header.next_offset() <= offset {
+                    return true;
+                }
+                let is_wanted = end.map_or(batch.header.base_offset <= offset, |end| end == position);
+                if is_wanted {
+                    found.extend_from_slice(batch.bytes);
+                    end = Some(position + batch.bytes.len() as u64);
+                }
+                is_wanted && found.len() < max_bytes
+            })?;
             // The path of a closed log may lead to the files of another topic.
-            if !batches.is_empty() && !self.shared.directory.is_closed() {
-                return Ok(batches);
+            if !found.is_empty() && !self.shared.directory.is_closed() {
+                return Ok(found);
             }
         }
         Ok(Vec::new())
+    }
+
+    /// The cut files in the order of their offsets.
+    fn list_cut_files(&self) -> Result<Vec<CutFile>, DiskError> {
+        let (dir, mut files) = (&self.shared.directory.path, Vec::new());
+        for entry in self.shared.disk().list(dir)? {
+            let first_offset = entry.name.strip_suffix(CUT_SUFFIX).and_then(|name| name.parse::<Offset>().ok());
+            if let Some(first_offset) = first_offset {
+                files.push(CutFile { first_offset, path: dir.join(&entry.name), size: entry.len });
+            }
+        }
+        files.sort_by_key(|file| file.first_offset);
+        Ok(files)
     }
 
     /// Renames the cut files, so that no later repair reads them. To be called once the replica is in sync again, since other
@@ -53,96 +86,76 @@ impl LogReader {
     }
 }
 
-/// No checksum covers a base offset, so a batch counts only if it continues its predecessor, or its successor continues it.
-fn read_batches(
-    file: &dyn DiskFile,
-    (first, size): (Offset, u64),
-    offset: Offset,
-    max_bytes: usize,
-) -> Result<Vec<u8>, DiskError> {
-    let mut scanner = BatchScanner::headers(file, 0, size);
-    let (mut position, mut expected, mut found) = (0, Some(first), Vec::new());
-    while position < size && found.len() < max_bytes.max(1) {
-        let Some(header) = placed_header(&mut scanner, position, expected)? else {
-            if !found.is_empty() {
-                break;
+impl CutFile {
+    /// Calls `visit` with the position and the content of each intact batch, until it returns false.
+    ///
+    /// A record's value may contain valid batches, and a corrupt length may lead to them. So the scan verifies each batch that
+    /// it passes, and ends at a damaged batch whose length is unknown.
+    fn visit_batches(&self, disk: &dyn Disk, mut visit: impl FnMut(u64, &Batch<'_>) -> bool) -> Result<(), DiskError> {
+        let file = disk.open(&self.path, OpenMode::Read)?;
+        let mut scanner = BatchScanner::whole(&*file, 0, self.size);
+        let (mut position, mut expected) = (0, self.first_offset);
+        while position < self.size {
+            let batch = match placed_header(&mut scanner, position, expected)? {
+                Some(header) => unless_damaged(scanner.batch(&header))?,
+                None => None,
+            };
+            if let Some(batch) = batch.filter(|batch| batch.verify().is_ok()) {
+                if !visit(position, &batch) {
+                    break;
+                }
+                (position, expected) = (position + batch.bytes.len() as u64, batch.header.next_offset());
+            } else {
+                let Some((end, offsets)) = measure_damaged_batch(&*file, position, self.size)? else { break };
+                (position, expected) = (end, expected.saturating_add(offsets));
             }
-            (position, expected) = (position_after_damage(file, position, size)?, None);
-            continue;
-        };
-        if !found.is_empty() || (header.base_offset..header.next_offset()).contains(&offset) {
-            let batch = unless_damaged(scanner.batch(&header))?;
-            let Some(batch) = batch.filter(|batch| batch.verify().is_ok()) else { break };
-            found.extend_from_slice(batch.bytes);
         }
-        (position, expected) = (position + header.size_bytes() as u64, Some(header.next_offset()));
+        Ok(())
     }
-    Ok(found)
 }
 
-/// The header at `position`, if its offsets and its length are confirmed. Leaves the scanner there.
+/// The header at `position`, if the batch starts at the `expected` offset or its successor continues it. No checksum covers a
+/// base offset. Leaves the scanner at `position`.
 fn placed_header(
     scanner: &mut BatchScanner<'_>,
     position: u64,
-    expected: Option<Offset>,
+    expected: Offset,
 ) -> Result<Option<BatchHeader>, DiskError> {
     scanner.seek(position);
     let Some(header) = unless_damaged(scanner.peek())?.flatten() else { return Ok(None) };
+    if header.base_offset == expected {
+        return Ok(Some(header));
+    }
     scanner.skip(&header);
     let successor = unless_damaged(scanner.peek())?.flatten();
     scanner.seek(position);
-    let is_placed = successor.is_some_and(|next| next.base_offset == header.next_offset())
-        || (expected == Some(header.base_offset) && is_intact(scanner, &header)?);
-    Ok(is_placed.then_some(header))
+    Ok(successor.is_some_and(|next| next.base_offset == header.next_offset()).then_some(header))
 }
 
-/// Where the scan continues after the unconfirmed batch at `position`; `size` if it cannot.
+/// Where the damaged batch at `position` ends, and how many offsets its header claims. `None` if its end is unknown.
 ///
-/// A record's value may contain valid batches. So unless the checksum confirms the length, the scan continues only where
-/// intact batches lead to the very end of the file. It tries the stored length first, and then each byte.
-fn position_after_damage(file: &dyn DiskFile, position: u64, size: u64) -> Result<u64, DiskError> {
-    let mut scanner = BatchScanner::headers(file, position, size);
-    if let Some(header) = unless_damaged(scanner.peek())?.flatten()
-        && is_intact(&mut scanner, &header)?
-    {
-        return Ok(position + header.size_bytes() as u64);
+/// If the damage lies before the checksum, the checksum shows the end. Otherwise the length field is trusted only if the magic
+/// byte is intact, since damage that reaches from the length to the checksum also covers that byte.
+fn measure_damaged_batch(file: &dyn DiskFile, position: u64, size: u64) -> Result<Option<(u64, i64)>, DiskError> {
+    let mut bytes = [0_u8; HEADER_BYTES];
+    if file.read_at(&mut bytes, position)? < HEADER_BYTES {
+        return Ok(None);
     }
-    let mut prefix = Vec::new();
-    file.read_append(&mut prefix, LENGTH_PREFIX_BYTES, position)?;
-    let length = prefix.last_chunk::<4>().map_or(0, |length| u32::from_be_bytes(*length));
-    let stored_end = position + LENGTH_PREFIX_BYTES as u64 + u64::from(length);
-    if end_of_intact_batches(&mut scanner, stored_end)? == size {
-        return Ok(stored_end);
-    }
-    let mut start = position + 1;
-    while start < size {
-        let end = end_of_intact_batches(&mut scanner, start)?;
-        if end == size {
-            return Ok(start);
-        }
-        start = end + 1;
-    }
-    Ok(size)
-}
-
-/// Passes over the intact batches from `position` on, as long as higher offsets or the end of the file follow each of them.
-fn end_of_intact_batches(scanner: &mut BatchScanner<'_>, mut position: u64) -> Result<u64, DiskError> {
-    loop {
-        scanner.seek(position);
-        let Some(header) = unless_damaged(scanner.peek())?.flatten() else { return Ok(position) };
-        scanner.skip(&header);
-        let successor = unless_damaged(scanner.peek())?;
-        let is_ordered = successor.is_some_and(|next| next.is_none_or(|next| next.base_offset >= header.next_offset()));
-        scanner.seek(position);
-        if !(is_ordered && is_intact(scanner, &header)?) {
-            return Ok(position);
-        }
-        position += header.size_bytes() as u64;
-    }
-}
-
-fn is_intact(scanner: &mut BatchScanner<'_>, header: &BatchHeader) -> Result<bool, DiskError> {
-    Ok(unless_damaged(scanner.batch(header))?.is_some_and(|batch| batch.verify().is_ok()))
+    let length = u32::from_be_bytes([bytes[8], bytes[9], bytes[10], bytes[11]]);
+    let is_length_trusted = bytes[MAGIC_AT] == MAGIC && length >= MIN_BATCH_LENGTH;
+    let stored_end = is_length_trusted.then_some(position + LENGTH_PREFIX_BYTES as u64 + u64::from(length));
+    // These fields may be damaged, and the checksum does not depend on them.
+    bytes[..8].fill(0);
+    bytes[8..LENGTH_PREFIX_BYTES].copy_from_slice(&MIN_BATCH_LENGTH.to_be_bytes());
+    bytes[MAGIC_AT] = MAGIC;
+    let Ok(header) = BatchHeader::parse(&bytes) else { return Ok(stored_end.map(|end| (end, 0))) };
+    let searched = position..size.min(position + MAX_BATCH_BYTES);
+    let end = match find_batch_end(file, header, searched, Planted::default())? {
+        ChecksumMatch::End(end) => Some(end),
+        ChecksumMatch::Forged => None,
+        ChecksumMatch::Nowhere => stored_end,
+    };
+    Ok(end.map(|end| (end, header.next_offset())))
 }
 
 fn unless_damaged<T>(scanned: Result<T, ScanError>) -> Result<Option<T>, DiskError> {

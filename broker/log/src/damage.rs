@@ -19,6 +19,10 @@ pub(crate) const MARKER: &str = "damaged";
 
 /// Read size of the search for a later batch.
 const SEARCH_BYTES: usize = 1 << 20;
+/// Where the magic byte of a batch lies, between its length and its checksum.
+pub(crate) const MAGIC_AT: usize = 16;
+/// The magic byte of each stored batch.
+pub(crate) const MAGIC: u8 = 2;
 /// Where the part of a batch begins that its checksum covers. The length field lies before it.
 pub(crate) const CHECKED_FROM: usize = 21;
 
@@ -118,14 +122,36 @@ pub fn remove_damage_marker(disk: &dyn Disk, dir: &Path) -> Result<(), DiskError
 /// Whether the batch at `from`, whose length field points beyond the end of the file at `to`, is complete nevertheless. Then
 /// no crash has torn it: the field is corrupt.
 ///
-/// A later batch does not prove that, since a value may contain batches. The batch's own checksum does: it is compared at
-/// each place that looks like the header of a later batch, and at the end of the file. Buffers one chunk, or the batch.
+/// A later batch does not prove that, since a value may contain batches. The batch's own checksum does.
 pub(crate) fn has_corrupt_length(file: &dyn DiskFile, from: u64, to: u64, planted: Planted) -> Result<bool, DiskError> {
-    let mut chunk = Vec::new();
-    file.read_append(&mut chunk, HEADER_BYTES, from)?;
-    let Ok(header) = BatchHeader::parse(&chunk) else { return Ok(false) };
+    let mut bytes = Vec::new();
+    file.read_append(&mut bytes, HEADER_BYTES, from)?;
+    let Ok(header) = BatchHeader::parse(&bytes) else { return Ok(false) };
+    Ok(matches!(find_batch_end(file, header, from..to, planted)?, ChecksumMatch::End(_)))
+}
+
+/// The result of [`find_batch_end`].
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum ChecksumMatch {
+    /// The batch is complete and valid if it ends at this position.
+    End(u64),
+    /// Only a part of the records matches the checksum, which a producer can arrange.
+    Forged,
+    /// No length makes the batch valid.
+    Nowhere,
+}
+
+/// Finds the end of the batch at the start of `positions` without using its length field. Compares the checksum at each place
+/// that looks like the header of a later batch, and at the end of `positions`. Buffers one chunk, or the batch.
+pub(crate) fn find_batch_end(
+    file: &dyn DiskFile,
+    header: BatchHeader,
+    positions: Range<u64>,
+    planted: Planted,
+) -> Result<ChecksumMatch, DiskError> {
+    let (from, to, mut chunk) = (positions.start, positions.end, Vec::new());
     let mut checksum = Digest::new(CrcAlgorithm::Crc32Iscsi);
-    checksum.update(&chunk[CHECKED_FROM..]);
+    checksum.update(&header.to_prefix()[CHECKED_FROM..]);
     let mut position = from + HEADER_BYTES as u64;
     loop {
         let left = usize::try_from(to.saturating_sub(position)).unwrap_or(usize::MAX);
@@ -138,20 +164,22 @@ pub(crate) fn has_corrupt_length(file: &dyn DiskFile, from: u64, to: u64, plante
         for at in 0..places {
             let rest = &chunk[at..];
             let is_later = || BatchHeader::parse(rest).is_ok_and(|later| later.base_offset >= header.next_offset());
-            if rest.len() >= HEADER_BYTES && !is_later() {
+            if rest.len() >= HEADER_BYTES && (rest[MAGIC_AT] != MAGIC || !is_later()) {
                 continue;
             }
             if planted.has(PlantedBug::InnerBatchTakenForLater) && Batch::parse(rest).is_ok() {
-                return Ok(true);
+                return Ok(ChecksumMatch::End(position + at as u64));
             }
             checksum.update(&chunk[summed..at]);
             summed = at;
             if checksum.finalize() as u32 == header.crc {
-                return has_all_records(file, header, from, position + at as u64);
+                let end = position + at as u64;
+                let is_complete = has_all_records(file, header, from, end)?;
+                return Ok(if is_complete { ChecksumMatch::End(end) } else { ChecksumMatch::Forged });
             }
         }
         if is_last {
-            return Ok(false);
+            return Ok(ChecksumMatch::Nowhere);
         }
         checksum.update(&chunk[summed..places]);
         position += places as u64;

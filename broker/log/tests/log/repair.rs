@@ -322,6 +322,31 @@ fn a_cut_file_supplies_its_intact_batches_and_never_a_wrong_one() {
 }
 
 #[test]
+fn a_destroyed_length_does_not_lead_to_the_batches_at_the_end_of_a_value() {
+    // The first record ends with batches for the offsets 1 to 4. Its last byte, which counts no headers, is their last byte too.
+    let (inner_disk, inner) = idle_replica(1);
+    let inner = content(&inner_disk, &inner).0;
+    let forged = &inner[inner.len() / 5..];
+    let (disk, cut) = (new_disk(2), Path::new(DIR).join("00000000000000000000.log.cut"));
+    let mut log = open(&disk, options(LogSettings::default(), false, 0, 0)).0;
+    log.append(batch(NOW_MS, &forged[..forged.len() - 1]), 0, NOW_MS).expect("appended");
+    let first = content(&disk, &log).0;
+    assert!(first.ends_with(forged));
+    log.append(batch(NOW_MS, b"real"), 0, NOW_MS).expect("appended");
+    let whole = content(&disk, &log).0;
+    let to_forged = ((first.len() - forged.len() - 12) as u32).to_be_bytes();
+    for (intact, real) in [(&first, &[][..]), (&whole, &whole[first.len()..])] {
+        // A zeroed length, a length that leads to the forged batches, and a zeroed header.
+        for (at, damage, served) in [(8, &[0_u8; 4][..], real), (8, &to_forged[..], real), (0, &[0; 61][..], &[][..])] {
+            let file = disk.open(&cut, OpenMode::Create).expect("opened");
+            file.write_at(intact, 0).and_then(|()| file.write_at(damage, at)).expect("written");
+            let read = |offset| log.reader().read_cut_files(offset, 1).expect("readable");
+            assert!(read(1) == served && (2..5).all(|offset| read(offset).is_empty()), "{damage:?} at byte {at}");
+        }
+    }
+}
+
+#[test]
 fn compaction_goes_on_after_damage_was_given_up() {
     let (disk, mut log) = new_replica(1, compacted());
     disk.corrupt(&files(&disk, "log")[0], 100, 1);
