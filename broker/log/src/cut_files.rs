@@ -56,6 +56,44 @@ impl LogReader {
         Ok(Vec::new())
     }
 
+    /// The base offset of the first intact batch in the cut files that begins above `offset`. Blocks.
+    ///
+    /// # Errors
+    /// Fails if the directory or a file cannot be read.
+    pub fn next_cut_offset(&self, offset: Offset) -> Result<Option<Offset>, DiskError> {
+        let files = self.list_cut_files()?;
+        let first = files.partition_point(|cut| cut.first_offset <= offset).saturating_sub(1);
+        let mut next = None;
+        for cut in &files[first..] {
+            cut.visit_batches(self.shared.disk(), |_, batch| {
+                next = (batch.header.base_offset > offset).then_some(batch.header.base_offset);
+                next.is_none()
+            })?;
+            if next.is_some() {
+                break;
+            }
+        }
+        Ok(next)
+    }
+
+    /// The leader epoch of the last intact batch in the cut files. Blocks.
+    ///
+    /// # Errors
+    /// Fails if the directory or a file cannot be read.
+    pub fn latest_cut_epoch(&self) -> Result<Option<LeaderEpoch>, DiskError> {
+        let mut latest = None;
+        for cut in self.list_cut_files()?.iter().rev() {
+            cut.visit_batches(self.shared.disk(), |_, batch| {
+                latest = Some(batch.header.partition_leader_epoch);
+                true
+            })?;
+            if latest.is_some() {
+                break;
+            }
+        }
+        Ok(latest)
+    }
+
     /// The cut files in the order of their offsets.
     fn list_cut_files(&self) -> Result<Vec<CutFile>, DiskError> {
         let (dir, mut files) = (&self.shared.directory.path, Vec::new());

@@ -23,6 +23,7 @@ pub mod metrics;
 mod moved_replicas;
 mod parallel;
 mod repair;
+mod repair_extension;
 mod repair_source;
 pub mod repair_steps;
 mod replica;

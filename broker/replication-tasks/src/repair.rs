@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use odradek_log::{LogError, SegmentRepair};
-use odradek_model::{BrokerId, Offset, PartitionEpoch, TopicIdPartition};
+use odradek_model::{BrokerId, LeaderEpoch, Offset, PartitionEpoch, TopicIdPartition};
 use odradek_platform::health::{Health, Phase};
 use odradek_platform::threads::on_blocking_thread;
 use odradek_replication::jobs::{LocalReplicas as _, RepairAction, RepairReport, Repairs, rewrite_segment};
@@ -18,8 +18,10 @@ use tokio_util::sync::CancellationToken;
 
 use crate::events::{self, ReplicaEvent};
 use crate::metrics::ReplicaMetrics;
+use crate::repair_extension::Extension;
 use crate::repair_source::UploadedBatches;
 use crate::repair_steps;
+use crate::replica::Replica;
 use crate::replicas::Replicas;
 use crate::replication::Replication;
 
@@ -129,7 +131,7 @@ impl RepairTask {
 
     /// Executes the actions of one repair until it has to wait.
     async fn advance(&mut self, key: TopicIdPartition, stopping: &CancellationToken) {
-        let mut segment = None;
+        let (mut segment, mut latest_epochs) = (None, BTreeMap::new());
         for step in (0..i64::MAX).take_while(|_| !stopping.is_cancelled()) {
             self.parts.replicas.expect_progress(key, ReplicaTask::Repair, step);
             if self.refreshed_at.elapsed() >= POLL_INTERVAL {
@@ -162,7 +164,7 @@ impl RepairTask {
                     let response = self.read(key, source, offset, true, stopping).await;
                     Ok(response.map_or_else(|outcome| outcome, |response| repair_steps::verified(&response)))
                 }
-                RepairAction::Extend => self.extend(key, stopping).await,
+                RepairAction::Extend => self.extend(key, &mut latest_epochs, stopping).await,
                 RepairAction::ReplaceLog(epoch) => self.replace_log(key, epoch).await,
             };
             match outcome {
@@ -187,40 +189,64 @@ impl RepairTask {
         .await
     }
 
-    /// Asks each replica, this one included, for the batches after the log end, until one of them continues the log.
-    async fn extend(&self, key: TopicIdPartition, stopping: &CancellationToken) -> Result<RepairOutcome, LogError> {
+    /// Asks the replicas, this one included, for the batches after the log end, until one of them continues the log.
+    /// `latest_epochs` keeps the latest leader epoch of each replica between the steps, since finding it takes a scan.
+    async fn extend(
+        &self,
+        key: TopicIdPartition,
+        latest_epochs: &mut BTreeMap<BrokerId, LeaderEpoch>,
+        stopping: &CancellationToken,
+    ) -> Result<RepairOutcome, LogError> {
         let (replicas, image) = (&self.parts.replicas, self.parts.replicas.image());
         let Some((replica, partition)) = replicas.replica(key).zip(image.partition(key)) else {
             return Ok(RepairOutcome::Failed);
         };
-        let (end, max_epoch, mut outcome) = (replica.log_end(), partition.leader_epoch, RepairOutcome::SourceLacks);
+        let (max_epoch, mut sources, mut outcome) = (partition.leader_epoch, Vec::new(), RepairOutcome::SourceLacks);
         for &source in &partition.replicas {
             if image.broker(source).is_none_or(|broker| broker.fenced) {
                 continue;
             }
-            // A batch of a later leader epoch is accepted only together with its predecessor.
-            for offset in [end, end - 1] {
-                let (replicas, replica) = (Arc::clone(replicas), Arc::clone(&replica));
-                let response = if source == replicas.id {
-                    let own = Arc::clone(&replica);
-                    Ok(on_blocking_thread(move || own.answer_read(offset, false)).await)
-                } else {
-                    self.read(key, source, offset, false, stopping).await
-                };
-                let response = response.ok().filter(|read| repair_steps::refusal(read) != Some(RepairOutcome::Failed));
-                let Some(ReadReplicaResponse { records, .. }) = response else {
-                    outcome = RepairOutcome::Failed;
-                    break;
-                };
-                let now_ms = replicas.clock.now_ms();
-                let append =
-                    move || (&*replicas).change_log(&replica, |job| job.extend_cut_end(&records, max_epoch, now_ms));
-                if on_blocking_thread(append).await.transpose()? == Some(true) {
-                    return Ok(RepairOutcome::Progress);
-                }
+            let mut latest = latest_epochs.get(&source).copied();
+            if latest.is_none() {
+                let response = self.read_end(&replica, source, repair_steps::LATEST_EPOCH_OFFSET, stopping).await;
+                latest = response.map(|response| response.leader_epoch.min(max_epoch));
+                latest_epochs.extend(latest.map(|epoch| (source, epoch)));
+            }
+            sources.push((source, latest.unwrap_or(-1)));
+        }
+        let mut extension = Extension::new(replica.log_end(), sources);
+        while let Some(read) = extension.next_read() {
+            let Some(response) = self.read_end(&replica, read.source, read.offset, stopping).await else {
+                extension.fail(read);
+                outcome = RepairOutcome::Failed;
+                continue;
+            };
+            let (records, now_ms) = (extension.usable_batches(read, &response), replicas.clock.now_ms());
+            let (replicas, replica) = (Arc::clone(replicas), Arc::clone(&replica));
+            let append =
+                move || (&*replicas).change_log(&replica, |job| job.extend_cut_end(&records, max_epoch, now_ms));
+            if on_blocking_thread(append).await.transpose()? == Some(true) {
+                return Ok(RepairOutcome::Progress);
             }
         }
         Ok(outcome)
+    }
+
+    /// Reads from the replica on `source`, which may be this broker. `None` if that replica cannot be read now.
+    async fn read_end(
+        &self,
+        own: &Arc<Replica>,
+        source: BrokerId,
+        offset: Offset,
+        stopping: &CancellationToken,
+    ) -> Option<ReadReplicaResponse> {
+        let response = if source == self.parts.replicas.id {
+            let own = Arc::clone(own);
+            on_blocking_thread(move || own.answer_read(offset, false)).await
+        } else {
+            self.read(own.key(), source, offset, false, stopping).await.ok()?
+        };
+        (repair_steps::refusal(&response) != Some(RepairOutcome::Failed)).then_some(response)
     }
 
     async fn rewrite(

@@ -3,6 +3,7 @@
 //! and what the damaged replica does with it.
 //!
 //! All of these functions block. This module must not depend on tasks or connections.
+use odradek_disk::DiskError;
 use odradek_log::{LeaderEpochs, LogError, LogReader, ReadError, SegmentRepair};
 use odradek_model::Offset;
 use odradek_replication::RepairOutcome;
@@ -11,6 +12,8 @@ pub use odradek_wire::private::ReadReplicaResponse;
 
 /// Bytes in a response, unless its first batch is larger. A broker has one such request in flight for its repairs.
 const RESPONSE_BYTES: usize = 1 << 20;
+/// A read at this offset asks for the latest leader epoch of the replica's log and cut files, which is -1 if there is none.
+pub(crate) const LATEST_EPOCH_OFFSET: Offset = Offset::MAX;
 
 /// Completes [`RepairStep::Fetch`](odradek_replication::RepairStep::Fetch) with the other broker's response.
 ///
@@ -69,11 +72,8 @@ pub fn answer_read(log: Option<(LogReader, LeaderEpochs)>, offset: Offset, verif
         return empty;
     }
     if !verify_only && offset >= log_end {
-        return match log.read_cut_files(offset, RESPONSE_BYTES) {
-            Ok(batches) if batches.is_empty() => refused(ErrorCode::OffsetOutOfRange),
-            Ok(batches) => ReadReplicaResponse { is_damaged: true, records: batches.into(), ..empty },
-            Err(_) => refused(ErrorCode::ReplicaNotAvailable),
-        };
+        let answer = answer_from_cut_files(&log, &epochs, offset, empty);
+        return answer.unwrap_or_else(|_| refused(ErrorCode::ReplicaNotAvailable));
     }
     let damaged = |next_offset| ReadReplicaResponse { next_offset, ..refused(ErrorCode::CorruptMessage) };
     match log.read_verified(offset.max(log_start), RESPONSE_BYTES) {
@@ -84,4 +84,23 @@ pub fn answer_read(log: Option<(LogReader, LeaderEpochs)>, offset: Offset, verif
         Err(ReadError::Damaged(damage)) => damaged(damage.end_with(&log.damage())),
         Err(_) => damaged(offset.saturating_add(1)),
     }
+}
+
+/// Answers a read beyond the log end. If the cut files lack the offset, `next_offset` says where they continue.
+fn answer_from_cut_files(
+    log: &LogReader,
+    epochs: &LeaderEpochs,
+    offset: Offset,
+    empty: ReadReplicaResponse,
+) -> Result<ReadReplicaResponse, DiskError> {
+    if offset == LATEST_EPOCH_OFFSET {
+        let leader_epoch = log.latest_cut_epoch()?.max(epochs.latest()).unwrap_or(-1);
+        return Ok(ReadReplicaResponse { leader_epoch, ..empty });
+    }
+    let batches = log.read_cut_files(offset, RESPONSE_BYTES)?;
+    if batches.is_empty() {
+        let next_offset = log.next_cut_offset(offset)?.unwrap_or(Offset::MAX);
+        return Ok(ReadReplicaResponse { error_code: ErrorCode::OffsetOutOfRange.code(), next_offset, ..empty });
+    }
+    Ok(ReadReplicaResponse { is_damaged: true, records: batches.into(), ..empty })
 }
