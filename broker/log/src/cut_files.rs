@@ -8,6 +8,7 @@ use crate::damage::{ChecksumMatch, MAGIC, MAGIC_AT, find_batch_end};
 use crate::error::{AppendError, LogError};
 use crate::file_names::CUT_SUFFIX;
 use crate::log::Log;
+use crate::partition_files::retire_cut_files;
 use crate::planted::Planted;
 use crate::reader::LogReader;
 use crate::scan::{BatchScanner, ScanError};
@@ -113,14 +114,8 @@ impl LogReader {
     /// # Errors
     /// Fails if the directory cannot be read or changed.
     pub fn retire_cut_files(&self) -> Result<(), DiskError> {
-        let (disk, dir) = (self.shared.disk(), &self.shared.directory.path);
-        for entry in disk.list(dir)? {
-            if entry.name.ends_with(CUT_SUFFIX) && !self.shared.directory.is_closed() {
-                disk.rename(&dir.join(&entry.name), &dir.join(format!("{}.old", entry.name)))?;
-                disk.sync_dir(dir)?;
-            }
-        }
-        Ok(())
+        let directory = &self.shared.directory;
+        if directory.is_closed() { Ok(()) } else { retire_cut_files(self.shared.disk(), &directory.path) }
     }
 }
 

@@ -82,6 +82,8 @@ pub struct ExpectedLog {
     /// Whether all written data has survived: the previous shutdown was clean, or the same kernel is still
     /// running. Otherwise any unsynced tail may be lost.
     pub writes_survived: bool,
+    /// Whether the controller may still list the log as lost. Otherwise recovery retires the cut files of reported damage.
+    pub may_be_lost: bool,
 }
 
 impl ExpectedLog {
@@ -201,7 +203,7 @@ mod tests {
 
     #[test]
     fn a_tail_torn_by_the_last_shutdown_is_not_damage() {
-        let kept = ExpectedLog { existed: true, end_offset: 5, writes_survived: true };
+        let kept = ExpectedLog { existed: true, end_offset: 5, writes_survived: true, may_be_lost: true };
         let lost_power = ExpectedLog { writes_survived: false, ..kept };
         let whole = LogRecoveryReport { log_end_offset: 5, ..LogRecoveryReport::default() };
         let torn = LogRecoveryReport { truncation: Some("torn".to_owned()), is_torn: true, ..whole.clone() };

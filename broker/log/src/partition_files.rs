@@ -3,7 +3,7 @@
 
 use crate::aborted::{self, AbortedTransaction};
 use crate::error::{LogError, ReadError};
-use crate::file_names::FileKind;
+use crate::file_names::{CUT_SUFFIX, FileKind};
 use crate::index::SegmentIndexes;
 use crate::producers::ProducerStateManager;
 use odradek_disk::{
@@ -70,6 +70,15 @@ pub(crate) fn write_aborted_index(
         return remove_if_exists(disk, &path).map(|()| None);
     }
     write_index(disk, &path, &aborted::encode(&indexes.aborted)).map(Some)
+}
+
+/// Durably gives the cut files names under which no repair reads them.
+pub(crate) fn retire_cut_files(disk: &dyn Disk, dir: &Path) -> Result<(), DiskError> {
+    for entry in disk.list(dir)?.iter().filter(|entry| entry.name.ends_with(CUT_SUFFIX)) {
+        disk.rename(&dir.join(&entry.name), &dir.join(format!("{}.old", entry.name)))?;
+        disk.sync_dir(dir)?;
+    }
+    Ok(())
 }
 
 /// Reads the index of aborted transactions. A missing file is an error: aborted records would look committed.

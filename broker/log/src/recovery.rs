@@ -190,6 +190,7 @@ impl LogLoader<'_> {
         on_progress: &mut dyn FnMut(RecoveryProgress),
     ) -> Result<Attempt, LogError> {
         let mut report = LogRecoveryReport::default();
+        self.retire_stale_cut_files(&files)?;
         self.remove_segments_below_log_start(&mut files)?;
         self.replace_lost_first_segment(&mut files)?;
         let bases: Vec<Offset> = files.sizes.keys().copied().collect();

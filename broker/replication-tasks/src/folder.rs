@@ -177,6 +177,8 @@ pub struct ReplicaSpec<'a> {
     /// Whether the replica was assigned while this process was running, so that no checkpoint of the last run is
     /// about it. A replica that was assigned while the broker was down is recognised by its folder.
     pub is_new: bool,
+    /// Whether the metadata lists the replica's log as lost.
+    pub is_lost: bool,
 }
 
 #[derive(Debug)]
@@ -378,6 +380,7 @@ impl ReplicaFolder {
                 // records below its high watermark.
                 end_offset: if self.writes_survived { committed.max(fsynced) } else { fsynced },
                 writes_survived: self.writes_survived,
+                may_be_lost: spec.is_lost,
             };
             if spec.is_new {
                 previous.remove(&at);

@@ -144,9 +144,6 @@ impl RepairTask {
                     events::report(|| is_repaired.then_some(ReplicaEvent::Repaired(key)));
                     self.parts.replicas.repaired.lock().insert(key);
                     if has_old_directories {
-                        if let Some(replica) = self.parts.replicas.replica(key) {
-                            on_blocking_thread(move || replica.retire_cut_files()).await;
-                        }
                         self.remove_old_directories(key).await;
                     }
                     break;

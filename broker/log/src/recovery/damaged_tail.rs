@@ -6,7 +6,7 @@
 
 use crate::error::LogError;
 use crate::file_names::{CUT_SUFFIX, FileKind};
-use crate::partition_files::read_producer_snapshot;
+use crate::partition_files::{read_producer_snapshot, retire_cut_files};
 use crate::recovery::{ListedFiles, LogLoader, ValidLog};
 use crate::recovery_report::LogRecoveryReport;
 use odradek_disk::{DiskError, OpenMode, remove_if_exists};
@@ -61,6 +61,22 @@ impl LogLoader<'_> {
             Some(damage) if was_sealed || base == end => Some(format!("{damage}: {missing}")),
             Some(damage) => Some(format!("{damage}: {base:020}.log has lost its end, or {missing}")),
             None => (was_sealed && self.has_all_writes(files) && report.truncation.is_none()).then_some(missing),
+        }
+    }
+
+    /// Retires the cut files of earlier starts if the replica has been in sync since. That is the case if the controller has
+    /// learned of the damage, which removes the marker, and no longer lists the log as lost.
+    pub(super) fn retire_stale_cut_files(&self, files: &ListedFiles) -> Result<(), DiskError> {
+        if !files.has_cut_files || files.was_damaged || self.expected.is_none_or(|expected| expected.may_be_lost) {
+            return Ok(());
+        }
+        match retire_cut_files(self.disk, self.dir) {
+            // The broker has to start, even on a full volume.
+            Err(error) if error.is_no_space() => {
+                tracing::warn!(%error, "cannot rename the log's outdated cut files; the next start retries");
+                Ok(())
+            }
+            retired => retired,
         }
     }
 

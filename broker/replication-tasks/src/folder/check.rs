@@ -173,6 +173,7 @@ impl FolderCheck {
                 existed,
                 end_offset: high_watermark.max(recovery_point),
                 writes_survived: true,
+                may_be_lost: true,
             }),
             reserve: None,
         };

@@ -250,10 +250,21 @@ impl ReplicaManager {
         let topic = self.replicas.topic_by_id(change.key.topic);
         let replica = topic.as_ref().and_then(|topic| topic.partition(change.key.partition));
         if let (ReplicaAction::Update, Some(replica)) = (action, replica) {
+            if self.is_no_longer_lost(change) {
+                replica.retire_cut_files();
+            }
             self.change_role(replica, change.partition, &change.settings);
         }
         let is_offline = topic.as_ref().is_some_and(|topic| topic.offline.contains(&change.key.partition));
         UpdatedReplica { replica: replica.cloned(), is_offline, has_stale_checkpoint: false }
+    }
+
+    /// Whether the published image lists this broker's log as lost, and the change ends that: the replica has rejoined the ISR,
+    /// or has won an unclean election.
+    fn is_no_longer_lost(&self, change: &PartitionDelta<'_>) -> bool {
+        let (id, published) = (self.replicas.id, self.replicas.image());
+        !change.partition.lost_logs.contains(&id)
+            && published.partition(change.key).is_some_and(|before| before.lost_logs.contains(&id))
     }
 
     /// Makes new replicas visible to requests, and closed ones invisible. The changes are ordered by topic.
@@ -350,6 +361,7 @@ impl ReplicaManager {
             producer_id_expiration_ms: self.settings.number("producer.id.expiration.ms"),
             local: self.local.clone(),
             is_new,
+            is_lost: change.partition.lost_logs.contains(&self.replicas.id),
         };
         let may_have_stray = is_new && !self.replicas.folder.is_prepared(&spec);
         let freed = if may_have_stray { self.remove_stray_folder(image, topic, &spec) } else { Ok(()) };

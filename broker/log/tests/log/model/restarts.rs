@@ -111,7 +111,12 @@ impl History<'_> {
                 had_clean_shutdown: was_clean,
                 recovery_point,
                 log_start_offset: log_start,
-                expected: Some(odradek_log::ExpectedLog { existed: !is_new, end_offset, writes_survived }),
+                expected: Some(odradek_log::ExpectedLog {
+                    existed: !is_new,
+                    end_offset,
+                    writes_survived,
+                    may_be_lost: true,
+                }),
                 reserve: None,
             };
             self.note(format_args!("opens, recovery point {recovery_point}, log start {log_start}"));

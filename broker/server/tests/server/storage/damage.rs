@@ -67,6 +67,45 @@ fn reported_damage_is_not_reported_again() {
 }
 
 #[test]
+fn cut_files_are_retired_once_their_log_is_no_longer_lost_in_spite_of_restarts() {
+    for is_down_at_election in [false, true] {
+        let (rig, image, _) = damaged();
+        let partition = |epoch: i32, leader: i32, isr: Vec<i32>, lost_logs: Vec<i32>| -> Record {
+            let (topic_id, replicas) = (bytes::Bytes::from(vec![1; 16]), vec![1]);
+            PartitionRecord {
+                topic_id,
+                replicas,
+                isr,
+                leader,
+                lost_logs,
+                leader_epoch: epoch,
+                partition_epoch: epoch,
+                ..PartitionRecord::default()
+            }
+            .into()
+        };
+        let lost = changed(&image, [partition(1, -1, vec![], vec![1])]);
+        let elected = changed(&lost, [partition(2, 1, vec![1], vec![])]);
+        let has_cut_file = || rig.disk.exists(Path::new("/data/orders-0/00000000000000000000.log.cut")).unwrap();
+        rig.start(&image);
+        rig.kill();
+        let (second, found) = rig.try_start(&image).unwrap();
+        assert!(has_cut_file(), "the controller has not learned of the damage");
+        second.broker.replica_manager.clear_damage_markers(&found);
+        rig.kill();
+        let third = rig.start(&lost);
+        assert!(has_cut_file(), "the log is still lost");
+        if is_down_at_election {
+            rig.kill();
+            rig.start(&elected);
+        } else {
+            third.broker.publish(Arc::new(elected));
+        }
+        assert!(!has_cut_file(), "down at the election: {is_down_at_election}");
+    }
+}
+
+#[test]
 fn an_incomplete_log_after_a_loss_of_power_is_not_damage() {
     let (rig, image, _) = damaged();
     rig.disk.restart(Outage::PowerLoss);
