@@ -40,7 +40,7 @@ use self::offset_map::OffsetMap;
 use self::output::{CleanedSegment, SegmentWriter, SourceSegment};
 use self::transactions::{CleanedTransactions, MarkerUse};
 use crate::batch_order::{BatchOrder, offsets_error};
-use crate::error::LogError;
+use crate::error::{LogError, ReadError};
 use crate::file_names::FileKind;
 use crate::index::{SegmentIndexes, TIME_ENTRY_BYTES};
 use crate::log::Log;
@@ -514,6 +514,8 @@ impl Source {
         self.position = scanner.position();
         self.next_offset = order.next_offset;
         *buffer = scanner.into_buffer();
+        // Otherwise the pass would give the deleted values in an older copy a new seal.
+        segment.check_length(&*loaded.file).map_err(ReadError::Disk)?;
         visited.map_err(|error| match error {
             ScanError::Disk(error) => error.into(),
             error @ ScanError::Batch(_) => segment.damaged(self.position, error).into(),

@@ -92,6 +92,7 @@ impl LogReader {
         if too_little_after(begin) {
             return None;
         }
+        segment.check_length(&*file).ok()?;
         if hint.is_some() {
             order.next_offset = from;
         }

@@ -467,6 +467,7 @@ impl LogReader {
             }
             DiskAccess::MayBlock => segment.look_up(self.shared.disk(), &self.shared.cache, look_up)?,
         };
+        segment.check_length(&*handle)?;
         let file = ReadOnlyFile { file: &*handle, path: &segment.path, access };
         let verify_gap = |gap: Range<Offset>| {
             if gap.end > from && !segment.is_gap_verified(&gap) {

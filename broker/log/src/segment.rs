@@ -15,10 +15,11 @@ use crate::partition_files::{read_aborted_index, read_indexes};
 use crate::salvage::rebuild_indexes;
 use crate::scan::{BatchScanner, ScanError};
 use crate::seals::SegmentSeal;
-use odradek_disk::{Disk, DiskFile, OpenMode};
+use odradek_disk::{Disk, DiskError, DiskFile, DiskOperation, OpenMode};
 use odradek_model::{Offset, Timestamp};
 use odradek_records::BatchHeader;
 use parking_lot::Mutex;
+use std::io;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
@@ -59,6 +60,8 @@ pub(crate) struct Segment {
     has_aborted: AtomicBool,
     /// What the files of the sealed segment must be like, if that is known. Boxed, since active segments have none.
     stored_seal: Mutex<Option<Box<SegmentSeal>>>,
+    /// A length of the file with which a verification has found that it is no older copy, or else the initial size.
+    verified_len: AtomicU64,
     /// Its file and indexes after a cleaned segment has replaced it, for readers with the old segment list.
     replaced: OnceLock<Arc<LoadedSegment>>,
     /// Largest timestamp of the first batch; -1 without a batch.
@@ -83,6 +86,7 @@ impl Segment {
             deleted: AtomicBool::new(false),
             has_aborted: AtomicBool::new(false),
             stored_seal: Mutex::new(None),
+            verified_len: AtomicU64::new(size),
             replaced: OnceLock::new(),
             first_timestamp: OnceLock::new(),
             hints: Mutex::new([(-1, 0); HINTS]),
@@ -140,6 +144,31 @@ impl Segment {
 
     pub(crate) fn stored_seal(&self) -> Option<SegmentSeal> {
         self.stored_seal.lock().as_deref().copied()
+    }
+
+    /// Whether the segment has replaced an earlier file with its name, and had the size in its seal when the log was opened.
+    pub(crate) fn is_rewritten(&self) -> bool {
+        self.stored_seal().is_some_and(|seal| seal.is_rewritten && seal.size == self.size())
+    }
+
+    /// Fails if the file may be a copy from before a compaction, which a person has restored while the log is open. Such a copy
+    /// has valid batches, so only its length gives it away. It may have been written in place, so each read checks this, at the
+    /// cost of one `fstat` for a rewritten segment.
+    pub(crate) fn check_length(&self, file: &dyn DiskFile) -> Result<(), DiskError> {
+        if !self.is_rewritten() {
+            return Ok(());
+        }
+        let (len, size) = (file.len()?, self.size());
+        if len == size || len == self.verified_len.load(Ordering::Acquire) {
+            return Ok(());
+        }
+        let reason = format!("the file has {len} bytes instead of {size}, and may be a copy from before a compaction");
+        Err(DiskError::new(DiskOperation::Read, &self.path, io::Error::new(io::ErrorKind::InvalidData, reason)))
+    }
+
+    /// Lets [`Self::check_length`] accept this length, after a verification has recorded the damage of the file.
+    pub(crate) fn accept_length(&self, len: u64) {
+        self.verified_len.store(len, Ordering::Release);
     }
 
     /// Seals the active segment. Readers use its index files from now on.
@@ -242,6 +271,7 @@ impl Segment {
 
     /// Rebuilds the indexes of a sealed segment from its batches.
     fn rebuild_indexes(&self, file: &dyn DiskFile) -> Result<SegmentIndexes, ReadError> {
+        self.check_length(file)?;
         tracing::warn!(path = %self.path.display(), "segment index is missing or corrupt; rebuilding it");
         let mut scanner = BatchScanner::headers(file, 0, self.size());
         let order = BatchOrder::unbounded(self.base_offset, self.size());

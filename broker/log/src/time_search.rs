@@ -70,6 +70,7 @@ impl LogReader {
             }
             let (file, mut position) =
                 segment.look_up(disk, cache, |indexes| indexes.position_of_timestamp(timestamp))?;
+            segment.check_length(&*file)?;
             let mut order = self.shared.order(segments, segment);
             let wanted = |header: &BatchHeader| header.max_timestamp >= timestamp && header.last_offset() >= start;
             loop {
@@ -149,6 +150,7 @@ impl LogReader {
     ) -> Result<Option<TimestampAndOffset>, ReadError> {
         let (disk, cache) = (self.shared.disk(), &*self.shared.cache);
         let (file, first) = segment.look_up(disk, cache, |indexes| indexes.position_before(start))?;
+        segment.check_length(&*file)?;
         // No earlier batch has a larger timestamp than this one.
         let (_, indexed) = segment.look_up(disk, cache, |indexes| indexes.position_of_newest(up_to))?;
         let mut from = indexed.max(first);

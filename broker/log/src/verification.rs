@@ -71,6 +71,8 @@ pub struct SegmentVerification {
     offsets: Range<Offset>,
     /// `None` if the file is missing.
     file: Option<Arc<dyn DiskFile>>,
+    /// The length of the file before its batches were read, if the segment is a rewritten one.
+    rewritten_len: Option<u64>,
     batches: BatchCheck,
     /// Only for a whole sealed segment.
     derived: Option<DerivedCheck>,
@@ -134,6 +136,7 @@ impl LogReader {
             Err(error) if error.is_not_found() => None,
             opened => Some(opened?),
         };
+        let rewritten_len = file.as_ref().filter(|_| segment.is_rewritten()).and_then(|file| file.len().ok());
         let stored = match segment.with_active(|parts| parts.builder.indexes.clone()) {
             Some(active) => Some(active),
             None => match read_indexes(disk, dir, segment.base_offset, order.size) {
@@ -147,7 +150,7 @@ impl LogReader {
         let derived = (is_sealed && position == 0).then(|| DerivedCheck::new(disk, dir, &segment)).transpose()?;
         let batches = BatchCheck::new(order, (!is_sealed).then_some(offsets.end), position.into(), stored, epochs);
         let shared = Arc::clone(shared);
-        Ok(Some(SegmentVerification { shared, segment, generation, offsets, file, batches, derived }))
+        Ok(Some(SegmentVerification { shared, segment, generation, offsets, file, rewritten_len, batches, derived }))
     }
 }
 
@@ -184,11 +187,12 @@ impl SegmentVerification {
         Ok(())
     }
 
-    /// Whether the file of a rewritten segment has grown while the log was open.
+    /// Whether the file of a rewritten segment has grown while the log was open, or now ends early with a whole batch. The latter
+    /// is a copy from before a merge, or from the time when the segment was active.
     fn is_older_copy(&self) -> bool {
         let size = self.segment.size();
-        self.segment.stored_seal().is_some_and(|seal| seal.is_rewritten && seal.size == size)
-            && self.file.as_ref().is_some_and(|file| file.len().is_ok_and(|len| len > size))
+        let is_older = |len: u64| len > size || (len < size && self.batches.ends_with_batch(len));
+        self.segment.is_rewritten() && self.file.as_ref().is_some_and(|file| file.len().is_ok_and(is_older))
     }
 
     fn finish(&mut self, bytes: u64) -> Result<VerificationStep, ReadError> {
@@ -200,7 +204,9 @@ impl SegmentVerification {
         } else {
             vec![whole(self.segment.path.clone(), DamageKind::Missing, "the file is missing").into()]
         };
-        if !found.is_empty() && self.is_older_copy() {
+        let is_older_copy = !found.is_empty() && self.is_older_copy();
+        let accepted_len = self.rewritten_len.filter(|_| self.derived.is_some() && !is_older_copy);
+        if is_older_copy {
             let reason = "the file is an older copy, and may contain records that compaction has deleted since";
             found = vec![whole(self.segment.path.clone(), DamageKind::Outdated, reason).into()];
         }
@@ -222,6 +228,9 @@ impl SegmentVerification {
             wrong_files.extend(epochs.as_ref().map(|_| dir.join(LEADER_EPOCH_CHECKPOINT)));
         }
         self.shared.record_damage(&self.offsets, found, || self.check_current())?;
+        if let Some(len) = accepted_len {
+            self.segment.accept_length(len);
+        }
         let log_start = self.shared.start.load(Ordering::Acquire);
         let damage = self.shared.damage.within(&(base.max(log_start)..self.offsets.end));
         if !damage.is_empty() {

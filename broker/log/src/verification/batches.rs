@@ -45,6 +45,8 @@ pub(super) struct BatchCheck {
     /// Where the scan stops; `None` for a sealed segment that is verified to its end.
     up_to: Option<Offset>,
     position: u64,
+    /// The position after the last intact batch.
+    intact_end: u64,
     /// Whether the scan has begun at an index entry, and so does not know where the batch before it ends.
     is_partial: bool,
     buffer: ScanBuffer,
@@ -69,6 +71,7 @@ impl BatchCheck {
             order,
             up_to,
             position,
+            intact_end: 0,
             is_partial: position > 0,
             buffer: ScanBuffer::default(),
             stored,
@@ -81,6 +84,11 @@ impl BatchCheck {
 
     pub(super) fn stored_indexes(&self) -> Option<&SegmentIndexes> {
         self.stored.as_ref()
+    }
+
+    /// Whether a file of this length ends with an intact batch, once the scan is done.
+    pub(super) fn ends_with_batch(&self, len: u64) -> bool {
+        len > 0 && len == self.intact_end
     }
 
     pub(super) fn is_done(&self) -> bool {
@@ -141,6 +149,7 @@ impl BatchCheck {
         self.epochs.add(header);
         self.order.skip(header);
         self.position += header.size_bytes() as u64;
+        self.intact_end = self.position;
     }
 
     /// Continues after a damaged batch. `header` is `None` if it contradicts its neighbours or cannot be read.

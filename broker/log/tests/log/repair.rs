@@ -6,13 +6,14 @@ use std::sync::Arc;
 
 use odradek_disk::{Disk, OpenMode, Outage, SimulatedDisk, read_small_file};
 use odradek_log::{
-    AbortedTransaction, Log, LogError, LogSettings, ReadError, RewriteProgress, SegmentCache, VerificationStep,
+    AbortedTransaction, DamageKind, Log, LogError, LogSettings, ReadError, RewriteProgress, SegmentCache,
+    VerificationStep,
 };
 use odradek_model::{Offset, ProducerIdAndEpoch, TransactionVersion};
-use odradek_records::{BatchBuilder, BatchOptions, TransactionMarker};
+use odradek_records::{Batch, BatchBuilder, BatchOptions, TransactionMarker};
 
 use crate::cleaner::passes::{clean, compacted, put};
-use crate::harness::{DIR, NOW_MS, batch, files, new_disk, open, open_numbered, options, small_settings};
+use crate::harness::{DIR, NOW_MS, batch, files, new_disk, new_log, open, open_numbered, options, small_settings};
 
 /// A flushed log of several segments and leader epochs. Its transactions span segments, and every second one is aborted.
 fn new_replica(seed: u64, settings: LogSettings) -> (SimulatedDisk, Log) {
@@ -217,6 +218,50 @@ fn a_repair_does_not_adopt_an_older_copy_that_was_restored_into_an_open_log() {
         assert!(!repair(&mut log, &source).expect("no error"), "lost: {was_lost}");
         assert!(matches!(log.reader().read(0, 700, Offset::MAX, true), Err(ReadError::Damaged(_))));
     }
+}
+
+/// A log whose first segment has lost the value at offset 0 to compaction, and the content of that segment before.
+fn log_with_deleted_value() -> (SimulatedDisk, Log, Vec<u8>) {
+    let (disk, mut log) = new_log(compacted());
+    for offset in 0..10 {
+        put(&mut log, 0, NOW_MS, &(offset % 7).to_string(), Some(&[7; 100]));
+    }
+    log.flush().expect("flushed");
+    let older = read_file(&disk, &files(&disk, "log")[0]);
+    clean(&mut log, NOW_MS).expect("there are dirty segments");
+    (disk, log, older)
+}
+
+#[test]
+fn an_older_copy_that_was_restored_into_an_open_log_is_never_read() {
+    for (is_early_copy, is_cached) in [(false, false), (false, true), (true, false), (true, true)] {
+        let (disk, mut log, mut older) = log_with_deleted_value();
+        if is_early_copy {
+            let first_batch = Batch::parse(&older).expect("a batch").bytes.len();
+            older.truncate(first_batch);
+        }
+        let (reader, case) = (log.reader(), format!("early: {is_early_copy}, cached: {is_cached}"));
+        assert!(!is_cached || reader.read(0, 700, Offset::MAX, true).is_ok(), "{case}");
+        let file = disk.open(&files(&disk, "log")[0], OpenMode::ReadWrite).expect("opened");
+        file.truncate(0).and_then(|()| file.write_at(&older, 0)).expect("restored");
+        assert!(reader.read(0, 700, Offset::MAX, true).is_err(), "{case}");
+        assert_eq!(reader.take_suspected_offset(), Some(0), "{case}");
+        assert!(reader.locate(0, 700, Offset::MAX, 1).is_none(), "{case}");
+        assert!(reader.offset_for_time(NOW_MS, Offset::MAX).is_err(), "{case}");
+        scrub(&mut log);
+        assert_eq!(reader.damage()[0].kind, DamageKind::Outdated, "{case}");
+        assert!(matches!(reader.read(0, 700, Offset::MAX, true), Err(ReadError::Damaged(_))), "{case}");
+    }
+}
+
+#[test]
+fn a_shortened_compacted_segment_serves_its_intact_batches_once_it_is_verified() {
+    let (disk, mut log, _) = log_with_deleted_value();
+    let file = disk.open(&files(&disk, "log")[0], OpenMode::ReadWrite).expect("opened");
+    file.truncate(file.len().expect("a size") - 10).expect("shortened");
+    scrub(&mut log);
+    assert!(log.reader().is_damaged());
+    assert_eq!(log.reader().read(1, 1, Offset::MAX, true).expect("intact").next_offset, 2);
 }
 
 #[test]
