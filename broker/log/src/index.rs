@@ -151,6 +151,13 @@ impl SegmentIndexes {
         after.checked_sub(1).map_or(0, |at| self.position_before(self.base_offset + i64::from(self.times[at].1)))
     }
 
+    /// Whether the time index has an entry for this batch with another timestamp than its header.
+    pub(crate) fn contradicts_timestamp(&self, header: &BatchHeader) -> bool {
+        let relative = header.last_offset() - self.base_offset;
+        let at = self.times.binary_search_by_key(&relative, |entry| i64::from(entry.1));
+        at.is_ok_and(|at| self.times[at].0 != header.max_timestamp)
+    }
+
     /// Memory use, for the limit of the cache.
     pub(crate) fn memory_bytes(&self) -> usize {
         self.offsets.capacity() * size_of::<(u32, u32)>()

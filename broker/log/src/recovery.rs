@@ -6,8 +6,8 @@
 //! does not make the open fail, with one exception: if no producer snapshot covers a corrupt batch in an fsynced
 //! segment that has to be replayed, the open fails with `UnknownProducerState`.
 //!
-//! Batches below the recovery point were fsynced, so for most of them recovery reads only the header (see
-//! `BatchScanner::verified_control`).
+//! Batches below the recovery point were fsynced, so for most of them a wrong checksum truncates nothing (see
+//! `BatchScanner::verified_control` and `BatchScanner::verified_timestamp`).
 
 mod closed_segment;
 mod damaged_tail;

@@ -70,10 +70,11 @@ pub(crate) fn rebuild_indexes(
 ) -> Result<SegmentIndexes, ScanError> {
     let mut builder = IndexBuilder::new(order.next_offset);
     visit_batches(scanner, order, |scanner, header, base_offset| {
+        let indexed = BatchHeader { max_timestamp: scanner.verified_timestamp(header)?, ..*header };
         match base_offset {
-            BaseOffset::Stored => builder.add(header, scanner.position() as u32, interval),
+            BaseOffset::Stored => builder.add(&indexed, scanner.position() as u32, interval),
             // A search by time must not skip it.
-            BaseOffset::Estimated => builder.update_max(header),
+            BaseOffset::Estimated => builder.update_max(&indexed),
         }
         builder.indexes.aborted.extend(replay(scanner, header)?);
         Ok(())

@@ -3,7 +3,7 @@
 
 use crate::batch_order::BatchOrder;
 use odradek_disk::{DiskError, DiskFile};
-use odradek_model::{NO_SEQUENCE, Offset};
+use odradek_model::{NO_SEQUENCE, Offset, Timestamp};
 use odradek_records::{Batch, BatchError, BatchHeader, ControlRecord, HEADER_BYTES};
 
 /// Read size for headers: small batches share a read, and a large batch wastes little.
@@ -174,6 +174,18 @@ impl<'a> BatchScanner<'a> {
         match self.bytes(needed)? {
             bytes if bytes.len() == needed => Ok(Batch { header: *header, bytes }),
             bytes => Err(BatchError::Incomplete { needed, available: bytes.len() }.into()),
+        }
+    }
+
+    /// The largest timestamp of the next batch, for a time index that is being rebuilt. Call [`peek`](Self::peek) first.
+    ///
+    /// A batch that fails its checksum may have had any timestamp, so it gets the highest possible one. No search by time skips
+    /// it then, and retention by time keeps its segment.
+    pub(crate) fn verified_timestamp(&mut self, header: &BatchHeader) -> Result<Timestamp, DiskError> {
+        match self.batch(header) {
+            Ok(batch) if batch.verify().is_ok() => Ok(header.max_timestamp),
+            Ok(_) | Err(ScanError::Batch(_)) => Ok(Timestamp::MAX),
+            Err(ScanError::Disk(error)) => Err(error),
         }
     }
 

@@ -273,7 +273,7 @@ impl Segment {
     fn rebuild_indexes(&self, file: &dyn DiskFile) -> Result<SegmentIndexes, ReadError> {
         self.check_length(file)?;
         tracing::warn!(path = %self.path.display(), "segment index is missing or corrupt; rebuilding it");
-        let mut scanner = BatchScanner::headers(file, 0, self.size());
+        let mut scanner = BatchScanner::whole(file, 0, self.size());
         let order = BatchOrder::unbounded(self.base_offset, self.size());
         rebuild_indexes(&mut scanner, order, REBUILT_INDEX_INTERVAL, |_, _| Ok(None))
             .map_err(|error| self.damaged(scanner.position(), error))

@@ -38,7 +38,7 @@ pub(crate) enum InvalidBatch {
 /// What is known about a segment before the check.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct CheckContext {
-    /// Batches below it were fsynced; their checksums are not verified.
+    /// Batches below it were fsynced; a wrong checksum alone does not make them invalid.
     pub(crate) recovery_point: Offset,
     /// Leader epoch at the start of the segment, if known. Used only to decide which of two batches is wrong.
     pub(crate) epoch: Option<LeaderEpoch>,
@@ -81,6 +81,8 @@ struct UnconfirmedBatch {
     header: BatchHeader,
     control: Option<ControlRecord>,
     position: u64,
+    /// See [`BatchScanner::verified_timestamp`].
+    max_timestamp: Timestamp,
 }
 
 /// Which of two neighbouring batches is wrong.
@@ -134,7 +136,7 @@ pub(crate) fn check_segment(
     loop {
         let position = scanner.position();
         let next = match next_valid_batch(&mut scanner, &context) {
-            Ok(Some((header, _)))
+            Ok(Some(UnconfirmedBatch { header, .. }))
                 if !is_next_batch(&header, base, checked.end_offset) || position > u64::from(u32::MAX) =>
             {
                 checked.invalid = Some(misplaced_batch(&header));
@@ -147,10 +149,10 @@ pub(crate) fn check_segment(
                 None
             }
         };
-        if let Some(UnconfirmedBatch { header, control, position }) = candidate.take() {
+        if let Some(UnconfirmedBatch { header, control, position, max_timestamp }) = candidate.take() {
             let before = (checked.end_offset, epoch);
             let wrong =
-                next.as_ref().and_then(|(next, _)| find_misplaced(before, &header, next, context.recovery_point));
+                next.as_ref().and_then(|next| find_misplaced(before, &header, &next.header, context.recovery_point));
             let order = BatchOrder { next_offset: checked.end_offset, size, end_offset: context.end_offset };
             let is_moved = order.is_moved_out(&header) || context.known_gaps.contradict(&header, checked.end_offset);
             if wrong == Some(Misplaced::First) || (next.is_none() && is_moved) {
@@ -160,35 +162,36 @@ pub(crate) fn check_segment(
             checked.indexes.indexes.aborted.extend(on_batch(&header, control));
             epoch = Some(header.partition_leader_epoch);
             checked.first_timestamp.get_or_insert(header.max_timestamp);
-            checked.indexes.add(&header, position as u32, index_interval);
+            checked.indexes.add(&BatchHeader { max_timestamp, ..header }, position as u32, index_interval);
             checked.valid_bytes = position + header.size_bytes() as u64;
             checked.end_offset = header.next_offset();
             if checked.end_offset <= context.recovery_point {
                 checked.synced = BatchEnd { position: checked.valid_bytes, next_offset: checked.end_offset };
             }
             count(header.size_bytes() as u64);
-            if let Some((next, _)) = next.as_ref().filter(|_| wrong.is_some()) {
-                checked.invalid = Some(misplaced_batch(next));
+            if let Some(next) = next.as_ref().filter(|_| wrong.is_some()) {
+                checked.invalid = Some(misplaced_batch(&next.header));
                 return Ok(checked);
             }
         }
-        let Some((header, control)) = next else { return Ok(checked) };
-        scanner.skip(&header);
-        candidate = Some(UnconfirmedBatch { header, control, position });
+        let Some(next) = next else { return Ok(checked) };
+        scanner.skip(&next.header);
+        candidate = Some(next);
     }
 }
 
-/// The header of the next batch, and its control record. Above the recovery point it verifies each checksum.
+/// The next batch. Above the recovery point, each wrong checksum is an error.
 fn next_valid_batch(
     scanner: &mut BatchScanner<'_>,
     context: &CheckContext,
-) -> Result<Option<(BatchHeader, Option<ControlRecord>)>, ScanError> {
+) -> Result<Option<UnconfirmedBatch>, ScanError> {
     let Some(header) = scanner.peek()? else { return Ok(None) };
-    let control = if header.next_offset() > context.recovery_point {
+    let (max_timestamp, control) = if header.next_offset() > context.recovery_point {
         scanner.batch(&header)?.verify()?;
-        scanner.control(&header)?
+        (header.max_timestamp, scanner.control(&header)?)
     } else {
-        scanner.verified_control(&header, context.end_offset.min(context.recovery_point))?
+        let end_offset = context.end_offset.min(context.recovery_point);
+        (scanner.verified_timestamp(&header)?, scanner.verified_control(&header, end_offset)?)
     };
-    Ok(Some((header, control)))
+    Ok(Some(UnconfirmedBatch { header, control, position: scanner.position(), max_timestamp }))
 }

@@ -138,8 +138,8 @@ impl LogReader {
 
     /// The record of a segment with the largest timestamp. `largest` is that of all batches which the segment ever had.
     ///
-    /// Usually reads the headers of one index interval and one batch. If the record was deleted, or is not below `up_to`,
-    /// it reads further headers of the segment.
+    /// Usually reads the batches of one index interval. If the record was deleted, or is not below `up_to`, it reads further
+    /// batches of the segment.
     fn newest_in(
         &self,
         segment: &Segment,
@@ -179,6 +179,8 @@ impl LogReader {
                 order.skip(&header);
                 scanner.skip(&header);
             }
+            // A corrupt timestamp would hide the newest record, or make an older one look like it.
+            segment.verify_checksums(&*file, from..scanner.position(), start..up_to)?;
             if emptied > known && from > first {
                 // The index names the emptied batch, so earlier ones can be newer than those after it.
                 from = first;

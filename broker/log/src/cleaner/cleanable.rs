@@ -85,8 +85,8 @@ impl Log {
         let start = self.first_dirty_offset.max(self.local_start().0);
         let min_lag_ms = self.settings.compaction.map_or(0, |compaction| compaction.min_lag_ms);
         let mut end = start;
-        for pair in self.segments.windows(2) {
-            let (segment, segment_end) = (&pair[0], pair[1].base_offset);
+        for (at, pair) in self.segments.windows(2).enumerate() {
+            let segment_end = pair[1].base_offset;
             if segment_end <= start {
                 continue;
             }
@@ -94,7 +94,7 @@ impl Log {
                 break;
             }
             if min_lag_ms > 0 {
-                let newest = segment.newest_timestamp(&*self.disk, &self.cache)?;
+                let newest = self.timed_segment(at).newest_timestamp(&*self.disk, &self.cache)?;
                 if newest > now_ms.saturating_sub(min_lag_ms) {
                     break;
                 }

@@ -149,7 +149,7 @@ impl Log {
 
     /// The segment whose newest timestamp decides when the segment `at` expires. The timestamps of damaged records are
     /// unknown, so they stay for as long as the next intact segment: followers would delete their copies too.
-    fn timed_segment(&self, at: usize) -> &Segment {
+    pub(crate) fn timed_segment(&self, at: usize) -> &Segment {
         let is_intact =
             |pair: &&[Arc<Segment>]| self.shared.damage.within(&(pair[0].base_offset..pair[1].base_offset)).is_empty();
         self.segments[at..].windows(2).find(is_intact).map_or(self.active(), |pair| &pair[0])
@@ -479,6 +479,9 @@ impl Log {
         let mut scanner = BatchScanner::headers(&*file, 0, last.size());
         let mut order = BatchOrder::unbounded(base, last.size());
         let mut first_timestamp = None;
+        // Verifying all batches would slow each failover down. The index in memory vouches for those before its last kept entry.
+        let known = last.with_active(|parts| parts.builder.indexes.clone()).unwrap_or_default();
+        let verify_from = u64::from(known.position_before(offset));
         let mut keep_batches = || -> Result<(), ScanError> {
             while let Some(header) = scanner.peek()?.filter(|header| header.last_offset() < offset) {
                 // With a corrupt base offset the log would get a wrong end, or the next recovery would truncate it here.
@@ -487,7 +490,11 @@ impl Log {
                     return Err(offsets_error(&header).into());
                 }
                 first_timestamp.get_or_insert(header.max_timestamp);
-                builder.add(&header, scanner.position() as u32, self.settings.index_interval_bytes);
+                let mut indexed = header;
+                if scanner.position() >= verify_from || known.contradicts_timestamp(&header) {
+                    indexed.max_timestamp = scanner.verified_timestamp(&header)?;
+                }
+                builder.add(&indexed, scanner.position() as u32, self.settings.index_interval_bytes);
                 order.skip(&header);
                 scanner.skip(&header);
             }

@@ -14,6 +14,7 @@ use crate::scan::{BatchScanner, ScanError};
 use crate::segment_check::{CheckedSegment, KnownGaps};
 use odradek_disk::{DiskFile, read_small_file};
 use odradek_model::Offset;
+use odradek_records::BatchHeader;
 
 impl LogLoader<'_> {
     /// Reads the indexes that the clean shutdown has written for the active segment; `None` if their checksum is wrong. An
@@ -106,7 +107,8 @@ impl LogLoader<'_> {
                 indexes.bytes_since_entry = header.size_bytes() as u64;
                 indexes.update_max(&header);
             } else {
-                indexes.add(&header, scanner.position() as u32, self.index_interval);
+                let indexed = BatchHeader { max_timestamp: scanner.verified_timestamp(&header)?, ..header };
+                indexes.add(&indexed, scanner.position() as u32, self.index_interval);
             }
             scanner.skip(&header);
             end_offset = header.next_offset();

@@ -117,7 +117,7 @@ impl LogLoader<'_> {
     ) -> Result<Option<RebuiltIndexes>, DiskError> {
         let (base, size) = (order.next_offset, order.size);
         let file = self.disk.open(&FileKind::Log.path(self.dir, base), OpenMode::Read)?;
-        let mut scanner = BatchScanner::headers(&*file, 0, size);
+        let mut scanner = BatchScanner::whole(&*file, 0, size);
         let (mut has_abort_marker, mut is_complete) = (false, true);
         let mut verifier = TransactionVerifier::default();
         let rebuilt = rebuild_indexes(&mut scanner, order, self.index_interval, |scanner, header| {

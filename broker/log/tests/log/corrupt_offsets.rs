@@ -577,6 +577,63 @@ fn a_corrupt_timestamp_hides_no_record_from_a_search_by_time() {
     }
 }
 
+/// Makes the largest timestamp of a batch about 35 years older.
+fn lower_timestamp(disk: &SimulatedDisk, base: Offset) {
+    let (path, position) = find_batch(disk, base);
+    disk.corrupt(&path, position + 37, 1);
+}
+
+#[test]
+fn a_corrupt_timestamp_hides_no_record_from_the_search_for_the_largest_one() {
+    for batch in 0..30 {
+        let (disk, log) = filled_log(30);
+        lower_timestamp(&disk, batch * RECORDS);
+        let found = log.reader().max_timestamp((batch + 1) * RECORDS);
+        assert!(matches!(found, Err(ReadError::CorruptBatch { .. })), "batch {batch}: {found:?}");
+    }
+}
+
+#[test]
+fn a_rebuilt_time_index_does_not_trust_a_corrupt_timestamp() {
+    let thens = [Then::Restart, Then::RestartWithoutIndexes, Then::RestartWithCorruptIndexes, Then::Crash];
+    for (then, batch) in thens.into_iter().flat_map(|then| (0..30).map(move |batch| (then, batch))) {
+        let (disk, mut log) = filled_log(30);
+        let (base, end, is_closed) = (batch * RECORDS, 30 * RECORDS, then != Then::Crash);
+        if is_closed {
+            log.close_clean().expect("closed");
+        }
+        drop(log);
+        lower_timestamp(&disk, base);
+        disk.restart(Outage::ProcessDeath);
+        if then == Then::RestartWithoutIndexes {
+            remove_files(&disk, &["timeindex"]);
+        }
+        if then == Then::RestartWithCorruptIndexes {
+            for path in files(&disk, "timeindex") {
+                disk.open(&path, OpenMode::ReadWrite).expect("opened").truncate(3).expect("truncated");
+            }
+        }
+        let settings = LogSettings { retention_ms: Some(1000), ..settings() };
+        let (mut log, _) = open(&disk, options(settings, is_closed, end, 0));
+        let found = log.reader().offset_for_time(NOW_MS + base, end);
+        assert!(matches!(found, Err(ReadError::CorruptBatch { .. })), "batch {batch}, {then:?}: {found:?}");
+        // All earlier batches have expired.
+        log.apply_retention(NOW_MS + base + 1000, end).expect("applied");
+        assert!(log.local_start().0 <= base, "batch {batch}, {then:?}: retention has deleted it");
+    }
+}
+
+#[test]
+fn a_truncation_does_not_trust_a_corrupt_timestamp() {
+    for (batch, kept) in (0..29).flat_map(|batch| (batch + 1..30).map(move |kept| (batch, kept))) {
+        let (disk, mut log) = filled_log(30);
+        lower_timestamp(&disk, batch * RECORDS);
+        let end = log.truncate_to(kept * RECORDS, NOW_MS).expect("truncated");
+        let found = log.reader().offset_for_time(NOW_MS + batch * RECORDS, end);
+        assert!(matches!(found, Err(ReadError::CorruptBatch { .. })), "batch {batch} of {kept}: {found:?}");
+    }
+}
+
 #[test]
 fn a_real_gap_is_located_after_a_read_and_an_intact_batch_after_it_is_always_read() {
     let (disk, mut log) = filled_log(24);
