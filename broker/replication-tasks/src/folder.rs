@@ -11,6 +11,7 @@ mod partition_dirs;
 mod repair_files;
 mod replica_ids;
 mod set_aside;
+mod stale_checkpoints;
 mod strays;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -92,6 +93,9 @@ pub struct ReplicaFolder {
     committed_epochs: Mutex<BTreeMap<TopicPartition, LeaderEpoch>>,
     /// The checkpoints on disk, so that an idle broker does not write them again.
     written: Mutex<Checkpoints>,
+    /// The deleted partitions that are marked because they could not be removed from the checkpoints, until their names are used
+    /// again or the broker restarts.
+    stale_checkpoints: Mutex<BTreeSet<TopicPartition>>,
     /// Held while the folder of a partition is created.
     creating: Mutex<()>,
     /// The folders that this process has listed or created, until their logs are open.
@@ -246,6 +250,7 @@ impl ReplicaFolder {
             previous,
             committed_epochs: Mutex::default(),
             written,
+            stale_checkpoints: Mutex::default(),
             creating: Mutex::default(),
             known_dirs: Mutex::default(),
             set_aside: Mutex::default(),
@@ -359,6 +364,7 @@ impl ReplicaFolder {
     ) -> Result<OpenedLog, LogError> {
         let at = TopicPartition { topic: spec.topic.clone(), partition: spec.index };
         let dir = self.dir(spec.topic, spec.index);
+        self.clear_stale_checkpoints(&at)?;
         // After a failed attempt, only the name of the folder is still known.
         let known = self.known_dirs().get_mut(&at).map(|known| std::mem::replace(known, KnownDir::Present));
         let is_created = known == Some(KnownDir::Created(spec.topic_id));

@@ -19,6 +19,7 @@ use super::partition_dirs::KnownDir;
 use super::repair_files::partition_of_damaged_directory;
 use super::replica_ids::{is_segment, is_used_log, read_replica_ids};
 use super::set_aside::{MOVED_SUFFIX, STRAY_SUFFIX, SetAsideDirectory, former_name, name_with_suffix};
+use super::stale_checkpoints::STALE_SUFFIX;
 use crate::parallel::in_parallel;
 
 /// Several threads read this number of topic ids. One thread needs about a second for them without the page cache.
@@ -68,7 +69,10 @@ impl ReplicaFolder {
     ) -> Result<Strays, DiskError> {
         let (mut strays, mut found, mut set_aside) = (Strays::default(), Vec::new(), Vec::new());
         let deleted_topics: BTreeSet<_> = image.deleted_topic_ids().collect();
-        for entry in self.disk.list(&self.path)?.into_iter().filter(|entry| entry.is_dir) {
+        let entries = self.disk.list(&self.path)?;
+        let marked = entries.iter().filter_map(|entry| self.partition_named(entry.name.strip_suffix(STALE_SUFFIX)?));
+        let marked: Vec<_> = marked.collect();
+        for entry in entries.into_iter().filter(|entry| entry.is_dir) {
             let damaged = partition_of_damaged_directory(&entry.name);
             if entry.name.ends_with(DELETED_SUFFIX) || damaged.is_some_and(|key| deleted_topics.contains(&key.topic)) {
                 strays.deleted.push(self.path.join(&entry.name));
@@ -108,7 +112,14 @@ impl ReplicaFolder {
         // The checkpoints of a displaced replica stay: they tell each later start that its log is missing.
         let unneeded = unproven.iter().map(|(at, _)| at).filter(|at| replica_named(image, broker, at).is_none());
         let returning = self.returning_replicas((image, broker), &found);
-        self.forget(&unneeded.chain(&doomed).chain(&moved).chain(&returning).cloned().collect::<Vec<_>>())?;
+        let obsolete = unneeded.chain(&doomed).chain(&moved).chain(&returning).chain(&marked);
+        self.forget(&obsolete.cloned().collect::<Vec<_>>())?;
+        self.stale_checkpoints.lock().extend(marked.iter().cloned());
+        for at in marked.iter().filter(|at| !self.is_checkpointed(at)) {
+            progress();
+            self.clear_stale_checkpoints(at)?;
+        }
+        self.mark_stale_checkpoints(doomed.iter().cloned());
         for at in &doomed {
             strays.deleted.push(self.rename_without_sync(&at.topic, at.partition, unique())?);
         }
@@ -160,13 +171,13 @@ impl ReplicaFolder {
                 && partition.last_known_isr.iter().all(|known| known.broker != broker)
                 && partition.doubt(broker).is_none()
         };
-        let partition_at = |at: &TopicPartition| partition_of(image.topic(&at.topic)?, at.partition);
         let previous = self.previous.lock();
-        let listed =
-            [&previous.high_watermarks, &previous.recovery_points, &previous.log_starts, &previous.first_dirty];
-        let listed = listed.into_iter().flat_map(|offsets| offsets.keys());
-        let mut returning: BTreeSet<_> =
-            listed.filter(|at| partition_at(at).is_some_and(is_only_added)).cloned().collect();
+        let mut returning: BTreeSet<_> = image
+            .partitions_on(broker)
+            .filter(|(_, _, partition)| is_only_added(partition))
+            .map(|(key, topic, _)| TopicPartition { topic: topic.name.clone(), partition: key.partition })
+            .filter(|at| previous.contains(at))
+            .collect();
         for at in found {
             returning.remove(at);
         }

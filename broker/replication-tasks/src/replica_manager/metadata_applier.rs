@@ -149,6 +149,11 @@ impl<F: Fn()> MetadataApplier for Applier<'_, F> {
     fn delete_folders(&mut self, closed: Vec<Arc<Replica>>) {
         let manager = self.manager;
         let folder = &manager.replicas.folder;
+        let deleted = closed.iter().filter(|replica| self.image.topic_by_id(replica.key().topic).is_none());
+        folder.mark_stale_checkpoints(deleted.map(|replica| {
+            manager.health.begin_step(VitalThread::MetadataPublisher);
+            TopicPartition { topic: replica.topic.clone(), partition: replica.index }
+        }));
         let renamed = closed.iter().filter_map(|replica| {
             manager.health.begin_step(VitalThread::MetadataPublisher);
             let renamed = folder.rename_without_sync(&replica.topic, replica.index, manager.random.uuid());

@@ -147,6 +147,37 @@ fn a_replica_that_returns_after_its_removal_from_a_full_volume_is_not_damaged() 
 }
 
 #[test]
+fn a_topic_created_again_after_its_deletion_from_a_full_volume_is_damaged_only_by_a_real_loss() {
+    for is_created_before_kill in [false, true] {
+        let rig = Rig::new();
+        let old = with_topic(&Image::empty(), 1, "orders", None);
+        let deleted = without_topic(&old, 1);
+        let new = with_topic(&deleted, 2, "orders", None);
+        let first = rig.start_and_create(&old);
+        append(&first.replica("orders"), 0);
+        first.broker.replicas.write_checkpoints().unwrap();
+        rig.disk.set_capacity(Some(0));
+        first.broker.publish(Arc::new(deleted));
+        rig.disk.set_capacity(None);
+        assert!(rig.checkpoint(HIGH_WATERMARK_CHECKPOINT).contains_key(&at("orders")));
+        let running = if is_created_before_kill {
+            first.broker.publish(Arc::new(new.clone()));
+            first
+        } else {
+            rig.kill();
+            let (second, damaged) = rig.try_start(&new).unwrap();
+            assert_eq!(damaged, []);
+            second
+        };
+        append(&running.replica("orders"), 0);
+        running.broker.replicas.write_checkpoints().unwrap();
+        rig.kill();
+        rig.disk.remove_dir_all(Path::new("/data/orders-0")).unwrap();
+        assert_eq!(rig.try_start(&new).unwrap().1.len(), 1, "created before the kill: {is_created_before_kill}");
+    }
+}
+
+#[test]
 fn checkpoints_keep_the_offsets_of_offline_replicas() {
     let rig = Rig::new();
     let image = with_topic(&with_topic(&Image::empty(), 1, "orders", None), 2, "payments", None);
@@ -214,10 +245,7 @@ fn an_interrupted_creation_inherits_no_end_from_a_deleted_topic() {
         let is_over = !rig.disk.is_crashed();
         rig.disk.crash_at(None);
         rig.kill();
-        // Without a directory, a start cannot tell the stale entry from the entry of a lost log.
-        if is_over || rig.disk.exists(Path::new("/data/orders-0")).unwrap() {
-            assert_eq!(rig.try_start(&new).unwrap().1, [], "crash in call {call}");
-        }
+        assert_eq!(rig.try_start(&new).unwrap().1, [], "crash in call {call}");
         if is_over {
             return;
         }
