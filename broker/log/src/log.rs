@@ -407,6 +407,11 @@ impl Log {
         self.producers.open_transactions()
     }
 
+    /// Whether the log contains a batch of this producer's transaction, but not yet its marker.
+    pub fn has_open_transaction(&self, producer: ProducerIdAndEpoch) -> bool {
+        self.producers.has_open_transaction(producer.id)
+    }
+
     /// Records below this offset survive a power loss.
     pub fn recovery_point(&self) -> Offset {
         self.recovery_point

@@ -309,10 +309,14 @@ impl Refusals {
 
     /// Checks a batch right before its append. `admitted` contains the next sequence number of each producer whose
     /// batches precede it in the same write.
+    ///
+    /// Only librdkafka has to retry within a transaction, or because a refusal may have been missed. KafkaJS would repeat its
+    /// whole request and choose the partitions again, and so lose records.
     pub(crate) fn admit(
         &mut self,
         batch: &ValidatedBatch,
         arrival: u64,
+        is_librdkafka: bool,
         log: &Log,
         admitted: &mut BTreeMap<ProducerId, i32>,
         now: MonotonicTime,
@@ -321,12 +325,13 @@ impl Refusals {
         let BatchSequence { producer, first, is_transactional } = sequence;
         // The log itself requires that such a transaction begins with 0.
         let has_own_epoch = is_transactional && batch.origin() == BatchOrigin::Client(TransactionVersion::V2);
-        let may_reuse_sequences = is_transactional && !has_own_epoch;
+        let opens_transaction = || !log.has_open_transaction(producer) && !admitted.contains_key(&producer.id);
+        let may_reuse_sequences = is_transactional && !has_own_epoch && (is_librdkafka || opens_transaction());
         let in_log = || log.next_sequence(producer).filter(|_| !log.may_follow_gap(batch));
         let next = admitted.get(&producer.id).copied().or_else(in_log);
         if may_reuse_sequences && let Some(next) = next {
             if !is_after(next, first) {
-                self.check_transactional_batch(sequence, next, arrival, now)?;
+                self.check_transactional_batch(sequence, next, arrival, is_librdkafka, now)?;
             } else if !log.is_exact_retry(batch) {
                 // The client may get an error for this batch, but the log would accept the one behind it.
                 self.remember(producer, Refusal::probe(sequence, now));
@@ -345,7 +350,7 @@ impl Refusals {
         }
         // The batches behind it in this write skip nothing.
         admitted.insert(producer.id, increment_sequence(batch.header().last_sequence(), 1));
-        if may_reuse_sequences && self.missed_at.is_some() {
+        if may_reuse_sequences && is_librdkafka && self.missed_at.is_some() {
             self.tracked.entry(producer.id).or_insert(Refusal { since: arrival, ..Refusal::new(sequence, now) });
         }
         Ok(())
@@ -359,13 +364,14 @@ impl Refusals {
         batch: BatchSequence,
         next: i32,
         arrival: u64,
+        is_librdkafka: bool,
         now: MonotonicTime,
     ) -> Result<(), AppendError> {
         let BatchSequence { producer, first, .. } = batch;
         let (lowest, tracked) = (self.table.lowest.get(&producer).copied(), self.tracked.get(&producer.id).copied());
         let follows_refusal = lowest.is_some_and(|lowest| is_after(next, lowest.sequence));
         let may_follow_refusal = tracked.map_or(self.missed_at.is_some(), |tracked| tracked.since > arrival);
-        if follows_refusal || (may_follow_refusal && first == next && first != 0) {
+        if follows_refusal || (is_librdkafka && may_follow_refusal && first == next && first != 0) {
             let probe = Refusal::probe(BatchSequence { first: next, ..batch }, now);
             self.table.lowest.remove(&producer);
             self.remember(producer, probe);

@@ -32,6 +32,8 @@ pub(super) struct QueuedBatch {
     now_ms: Timestamp,
     /// The result of `Refusals::arrival` when the batch arrived.
     arrival: u64,
+    /// Whether librdkafka has sent the batch in a transaction.
+    pub(super) is_librdkafka: bool,
     /// The producer's lowest batch that was rejected between the arrival of this batch and its next queued batch.
     rejected_successor: Option<BatchSequence>,
 }
@@ -165,8 +167,15 @@ impl Partition {
         now_ms: Timestamp,
     ) -> Result<QueuedBatch, AppendError> {
         let arrival = self.refusals.arrival();
-        let queued =
-            QueuedBatch { token, awaits_commit: acks == Acks::All, batch, now_ms, arrival, rejected_successor: None };
+        let queued = QueuedBatch {
+            token,
+            awaits_commit: acks == Acks::All,
+            batch,
+            now_ms,
+            arrival,
+            is_librdkafka: false,
+            rejected_successor: None,
+        };
         let mut accepted = self.check_append(acks, expected_epoch);
         if accepted.is_ok() && queued.awaits_commit {
             // The offset is not known before the batch is written.
@@ -221,7 +230,14 @@ impl Partition {
         if has_transactions || !self.refusals.is_empty() {
             let mut admitted = BTreeMap::new();
             batches.retain(|queued| {
-                let admission = self.refusals.admit(&queued.batch, queued.arrival, &log, &mut admitted, self.now);
+                let admission = self.refusals.admit(
+                    &queued.batch,
+                    queued.arrival,
+                    queued.is_librdkafka,
+                    &log,
+                    &mut admitted,
+                    self.now,
+                );
                 self.refusals.record(queued.rejected_successor, self.now);
                 match admission {
                     Ok(()) => true,
@@ -332,6 +348,7 @@ impl Partition {
             batch,
             now_ms,
             arrival,
+            is_librdkafka: false,
             rejected_successor: None,
         });
         let job = self.next_write().expect("no append is in progress");

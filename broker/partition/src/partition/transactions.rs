@@ -156,7 +156,7 @@ impl Transactions {
 impl Partition {
     /// As [`Self::enqueue`], for a client's batch in a transaction. Returns the verification for the coordinator if the batch
     /// has to wait for one that does not run yet. `token` gets its outcome from [`Self::complete_transaction_check`] if the
-    /// batch is refused.
+    /// batch is refused. `is_librdkafka` says whether the client has named that library as its software.
     ///
     /// # Errors
     /// Fails if this replica does not lead. With `acks=all`, also fails if the ISR is too small or too many requests
@@ -166,16 +166,19 @@ impl Partition {
         token: WaitToken,
         batch: ValidatedBatch,
         transactional_id: &Arc<str>,
+        is_librdkafka: bool,
         acks: Acks,
         now_ms: Timestamp,
     ) -> Result<Option<TransactionCheck>, AppendError> {
         let header = batch.header();
         let producer = ProducerIdAndEpoch { id: header.producer_id, epoch: header.producer_epoch };
         let is_asked = self.transactions.asked.contains_key(&producer.id);
+        let mut queued = self.new_queued(token, batch, acks, None, now_ms)?;
+        queued.is_librdkafka = is_librdkafka;
         if !is_asked && self.transactions.includes(producer) {
-            return self.enqueue(token, batch, acks, None, now_ms).map(|()| None);
+            self.queue.push(queued);
+            return Ok(None);
         }
-        let queued = self.new_queued(token, batch, acks, None, now_ms)?;
         let waiting = UnconfirmedBatch { transactional_id: Arc::clone(transactional_id), queued };
         if let Some(asked) = self.transactions.asked.get_mut(&producer.id) {
             asked.batches.push_back(waiting);

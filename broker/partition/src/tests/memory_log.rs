@@ -236,6 +236,10 @@ impl MemoryLog {
         std::iter::empty()
     }
 
+    pub fn has_open_transaction(&self, _producer: ProducerIdAndEpoch) -> bool {
+        false
+    }
+
     pub fn is_exact_retry(&self, _batch: &ValidatedBatch) -> bool {
         false
     }

@@ -35,7 +35,7 @@ fn leading() -> Replicas {
 
 fn send(partition: &mut Partition, token: u64, batch: ValidatedBatch) -> Option<TransactionCheck> {
     let id = Arc::from("id");
-    partition.enqueue_in_transaction(WaitToken(token), batch, &id, Acks::Leader, NOW).expect("accepted")
+    partition.enqueue_in_transaction(WaitToken(token), batch, &id, true, Acks::Leader, NOW).expect("accepted")
 }
 
 /// Writes the queue. Returns the offset that each request got.

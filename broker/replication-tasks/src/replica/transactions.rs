@@ -99,12 +99,14 @@ impl Replica {
         self: &Arc<Self>,
         batch: ValidatedBatch,
         transactional_id: &Arc<str>,
+        is_librdkafka: bool,
         acks: Acks,
         now_ms: Timestamp,
     ) -> Result<PendingAppend, AppendError> {
         let (sender, result) = oneshot::channel();
         let wait = self.insert_waiter(Waiter::Append(sender, None));
-        let enqueued = self.lock().enqueue_in_transaction(wait.token, batch, transactional_id, acks, now_ms);
+        let enqueued =
+            self.lock().enqueue_in_transaction(wait.token, batch, transactional_id, is_librdkafka, acks, now_ms);
         match enqueued? {
             Some(check) => self.ask(check, None),
             None => self.write_queued(),

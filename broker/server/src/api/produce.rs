@@ -390,14 +390,16 @@ impl Appending {
     ) -> Result<Self, PartitionProduceResponse> {
         let ProducedBatch { replica, batch, bytes } = batch;
         let (producer_id, sequence) = (batch.header().producer_id, batch.header().base_sequence);
+        let retries_exactly = connection.is_librdkafka();
         let appended = match transactional_id.filter(|_| batch.header().is_transactional()) {
-            Some(id) => replica.append_in_transaction(batch, id, acks, now_ms).map(|append| (append, None)),
+            Some(id) => {
+                replica.append_in_transaction(batch, id, retries_exactly, acks, now_ms).map(|append| (append, None))
+            }
             None if defers => replica.append_deferred(batch, acks, now_ms).map(|(append, write)| (append, Some(write))),
             None => replica.append(batch, acks, now_ms).map(|append| (append, None)),
         };
         match appended {
             Ok((append, write)) => {
-                let retries_exactly = connection.is_librdkafka();
                 Ok(Self { replica, bytes, version, retries_exactly, producer_id, sequence, append, write })
             }
             Err(error) => {

@@ -175,15 +175,12 @@ fn an_abort_marker_stays_while_a_replica_with_the_open_transaction_is_away() {
         batch.append(NOW, Some(b"other"), Some(b"value"), &[]);
         let leader = replicas.on(0);
         let batch = batch.build_validated();
-        // The second batch has to be sent twice, because it is the first one in a new leader epoch.
-        for _ in 0..=base_sequence {
-            let check = leader.enqueue_in_transaction(WaitToken(1), batch.clone(), &Arc::from("id"), Acks::Leader, NOW);
-            if let Some(check) = check.expect("accepted") {
-                assert!(leader.complete_transaction_check(&check, Ok(())).refused.is_empty());
-            }
-            let job = leader.next_write().expect("a batch");
-            leader.complete_write(job.run());
+        let check = leader.enqueue_in_transaction(WaitToken(1), batch, &Arc::from("id"), false, Acks::Leader, NOW);
+        if let Some(check) = check.expect("accepted") {
+            assert!(leader.complete_transaction_check(&check, Ok(())).refused.is_empty());
         }
+        let job = leader.next_write().expect("a batch");
+        leader.complete_write(job.run());
         let (is_commit, version) = (base_sequence == 1, TransactionVersion::V1);
         if !is_commit {
             // The batch is neither the first nor the last of its segment, of which compaction keeps the header.

@@ -8,20 +8,30 @@ use odradek_records::{BatchBuilder, BatchOptions};
 
 use super::refusals::{flood, report_miss};
 use crate::harness::{NOW, Replicas};
-use crate::transactions::{PRODUCER, leading, marker, send, transactional, write};
+use crate::transactions::{PRODUCER, leading, marker, transactional, write};
 
 const REUSED: Result<i64, &str> = Err("reused");
 const DIFFERS: Result<i64, &str> = Err("differs");
 const RETRY: Result<i64, &str> = Err("retry");
 
-/// Writes batches together, each given by its sequence number and its values. Returns their offsets or errors.
+/// Writes librdkafka's batches together, each given by its sequence number and its values. Returns their offsets or errors.
 fn produce(partition: &mut Partition, batches: &[(i32, &[&str])]) -> Vec<Result<i64, &'static str>> {
+    produce_as(partition, true, batches)
+}
+
+fn produce_as(
+    partition: &mut Partition,
+    is_librdkafka: bool,
+    batches: &[(i32, &[&str])],
+) -> Vec<Result<i64, &'static str>> {
     for (token, (sequence, values)) in (0..).zip(batches) {
         let mut batch = BatchBuilder::new(BatchOptions::transactional(PRODUCER.id, PRODUCER.epoch, *sequence));
         for value in *values {
             batch.append(NOW, None, Some(value.as_bytes()), &[]);
         }
-        if let Some(check) = send(partition, token, batch.build_validated()) {
+        let (batch, id) = (batch.build_validated(), Arc::from("id"));
+        let check = partition.enqueue_in_transaction(WaitToken(token), batch, &id, is_librdkafka, Acks::Leader, NOW);
+        if let Some(check) = check.expect("accepted") {
             assert!(partition.complete_transaction_check(&check, Ok(())).refused.is_empty());
         }
     }
@@ -70,7 +80,7 @@ fn a_reused_sequence_number_that_arrives_before_the_leadership_is_not_overtaken(
     let mut replicas = after_an_abort();
     replicas.catch_up(1);
     let (batch, id) = (transactional(PRODUCER, 0), Arc::from("id"));
-    replicas.on(1).enqueue_in_transaction(WaitToken(0), batch, &id, Acks::Leader, NOW).expect_err("it follows");
+    replicas.on(1).enqueue_in_transaction(WaitToken(0), batch, &id, true, Acks::Leader, NOW).expect_err("it follows");
     replicas.elect(1, 2, 2, &[1]);
     assert_eq!(produce(replicas.on(1), &[(1, &["b"])]), [RETRY]);
     assert_eq!(produce(replicas.on(1), &[(0, &["a"]), (1, &["b"])]), [REUSED, RETRY]);
@@ -139,4 +149,21 @@ fn a_new_leader_lets_a_producer_retry_once_and_not_in_each_transaction() {
     replicas.on(1).enqueue(WaitToken(9), marker(true), Acks::Leader, None, NOW).expect("queued");
     write(replicas.on(1));
     assert_eq!(produce(replicas.on(1), &[(2, &["c"])]), [Ok(4)]);
+}
+
+#[test]
+fn other_clients_do_not_retry_because_of_a_new_leader_or_a_differently_encoded_retry() {
+    let mut replicas = after_an_abort();
+    replicas.catch_up(1);
+    replicas.elect(1, 2, 2, &[1]);
+    assert_eq!(produce_as(replicas.on(1), false, &[(1, &["b"])]), [Ok(2)]);
+    // The server acknowledges this duplicate, because KafkaJS gives each retry new timestamps.
+    assert_eq!(produce_as(replicas.on(1), false, &[(1, &["b again"])]), [DIFFERS]);
+    assert_eq!(produce_as(replicas.on(1), false, &[(2, &["c"])]), [Ok(3)]);
+}
+
+#[test]
+fn no_client_opens_a_transaction_behind_a_reused_sequence_number() {
+    let batches: [(i32, &[&str]); 3] = [(0, &["a"]), (1, &["b"]), (2, &["c"])];
+    assert_eq!(produce_as(after_an_abort().on(0), false, &batches), [REUSED, RETRY, RETRY]);
 }
