@@ -20,7 +20,7 @@ use crate::small_segments::SegmentCharge;
 use crate::volume_reserve::{Space, VolumeReserve};
 use bytes::Bytes;
 use odradek_disk::{Disk, DiskError, DiskErrorKind, DiskFile};
-use odradek_model::{LocalStart, Offset};
+use odradek_model::{LocalStart, Offset, Timestamp};
 use odradek_records::{Batch, BatchError, BatchHeader, HEADER_BYTES};
 use parking_lot::Mutex;
 use std::ops::Range;
@@ -111,6 +111,18 @@ impl SharedState {
         if self.damage.suspect(error) {
             self.cache.count_damage_event();
         }
+    }
+
+    /// The timestamp from which the age of a segment counts; see [`Segment::newest_timestamp`].
+    ///
+    /// A rebuilt index gives a corrupt batch the highest timestamp, with which its segment never expires. So that value asks for a
+    /// verification, but only once, since a producer can also write it.
+    pub(crate) fn newest_timestamp(&self, segment: &Segment) -> Result<Timestamp, ReadError> {
+        let newest = segment.newest_timestamp(self.disk(), &self.cache)?;
+        if newest == Timestamp::MAX && segment.suspect_timestamp() && self.damage.suspect_segment(segment.base_offset) {
+            self.cache.count_damage_event();
+        }
+        Ok(newest)
     }
 
     /// Checks that there is space for `bytes` of records in this file.

@@ -58,6 +58,8 @@ pub(crate) struct Segment {
     deleted: AtomicBool,
     /// Whether it is sealed and has an index of aborted transactions.
     has_aborted: AtomicBool,
+    /// Whether its largest timestamp has led to a request for a verification.
+    is_timestamp_suspected: AtomicBool,
     /// What the files of the sealed segment must be like, if that is known. Boxed, since active segments have none.
     stored_seal: Mutex<Option<Box<SegmentSeal>>>,
     /// A length of the file with which a verification has found that it is no older copy, or else the initial size.
@@ -85,6 +87,7 @@ impl Segment {
             active_file: Weak::new(),
             deleted: AtomicBool::new(false),
             has_aborted: AtomicBool::new(false),
+            is_timestamp_suspected: AtomicBool::new(false),
             stored_seal: Mutex::new(None),
             verified_len: AtomicU64::new(size),
             replaced: OnceLock::new(),
@@ -360,6 +363,11 @@ impl Segment {
     pub(crate) fn newest_timestamp(&self, disk: &dyn Disk, cache: &SegmentCache) -> Result<Timestamp, ReadError> {
         let newest = self.max_timestamp(disk, cache)?;
         Ok(if newest >= 0 { newest } else { self.last_append_ms() })
+    }
+
+    /// Returns true only for the first call.
+    pub(crate) fn suspect_timestamp(&self) -> bool {
+        !self.is_timestamp_suspected.swap(true, Ordering::AcqRel)
     }
 
     /// Largest timestamp of the first batch of a sealed segment; -1 if it has none.

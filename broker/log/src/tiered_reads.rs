@@ -47,7 +47,7 @@ impl LogReader {
     /// The current segments, oldest first. The last one is the active segment. Blocks to load the time index of each sealed
     /// segment that has not been read since the log was opened.
     pub fn segment_spans(&self) -> Vec<SegmentSpan> {
-        let SharedState { cache, damage, .. } = &*self.shared;
+        let damage = &self.shared.damage;
         // Before the segments are listed, so that they contain all records below it.
         let mut end = self.log_end_offset();
         let mut spans: Vec<SegmentSpan> = Vec::new();
@@ -56,7 +56,7 @@ impl LogReader {
             let newest_timestamp = match spans.last() {
                 // The timestamps of damaged records are unknown, so they stay for as long as the next segment.
                 Some(next) if !damage.within(&(base..end)).is_empty() => next.newest_timestamp,
-                _ => segment.newest_timestamp(self.shared.disk(), cache).unwrap_or(Timestamp::MAX),
+                _ => self.shared.newest_timestamp(segment).unwrap_or(Timestamp::MAX),
             };
             let (bytes, last_append_ms) = (segment.size(), segment.last_append_ms());
             spans.push(SegmentSpan { base, end: end.max(base), bytes, newest_timestamp, last_append_ms });

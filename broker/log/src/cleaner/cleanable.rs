@@ -94,7 +94,7 @@ impl Log {
                 break;
             }
             if min_lag_ms > 0 {
-                let newest = self.timed_segment(at).newest_timestamp(&*self.disk, &self.cache)?;
+                let newest = self.shared.newest_timestamp(self.timed_segment(at))?;
                 if newest > now_ms.saturating_sub(min_lag_ms) {
                     break;
                 }

@@ -158,8 +158,7 @@ impl Log {
     /// Whether the newest record of the segment is older than `retention.ms`.
     fn is_expired(&self, segment: &Segment, now_ms: Timestamp) -> Result<bool, ReadError> {
         let Some(retention_ms) = self.settings.retention_ms else { return Ok(false) };
-        let newest =
-            segment.newest_timestamp(&*self.disk, &self.cache).inspect_err(|error| self.shared.suspect(error))?;
+        let newest = self.shared.newest_timestamp(segment).inspect_err(|error| self.shared.suspect(error))?;
         Ok(now_ms.saturating_sub(newest) > retention_ms)
     }
 

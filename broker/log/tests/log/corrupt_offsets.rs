@@ -624,6 +624,22 @@ fn a_rebuilt_time_index_does_not_trust_a_corrupt_timestamp() {
 }
 
 #[test]
+fn a_corrupt_batch_that_holds_up_retention_asks_for_one_verification() {
+    let (disk, mut log) = filled_log(30);
+    log.close_clean().expect("closed");
+    drop(log);
+    lower_timestamp(&disk, RECORDS);
+    disk.restart(Outage::ProcessDeath);
+    remove_files(&disk, &["timeindex"]);
+    let (settings, end) = (LogSettings { retention_ms: Some(1000), ..settings() }, 30 * RECORDS);
+    let (mut log, _) = open(&disk, options(settings, true, end, 0));
+    for suspected in [Some(0), None] {
+        assert_eq!(log.apply_retention(NOW_MS + 5000, end).expect("applied").count, 0);
+        assert_eq!(log.reader().take_suspected_offset(), suspected);
+    }
+}
+
+#[test]
 fn a_truncation_does_not_trust_a_corrupt_timestamp() {
     for (batch, kept) in (0..29).flat_map(|batch| (batch + 1..30).map(move |kept| (batch, kept))) {
         let (disk, mut log) = filled_log(30);
