@@ -13,8 +13,9 @@ use odradek_model::TopicPartition;
 
 use super::ReplicaFolder;
 
-/// Follows the name of the partition in the name of its marker.
-pub(super) const STALE_SUFFIX: &str = ".stale";
+/// Separates the topic from the partition in the name of a marker. No topic name contains it. A suffix would not do, since the name
+/// of a partition's directory can already have the maximum length of a file name.
+const SEPARATOR: char = '~';
 
 impl ReplicaFolder {
     /// Marks each of these partitions that the checkpoints still list. To be called before their directories are deleted.
@@ -54,7 +55,13 @@ impl ReplicaFolder {
         Ok(())
     }
 
+    /// The partition that a file with this name marks.
+    pub(super) fn marked_partition(&self, name: &str) -> Option<TopicPartition> {
+        let (topic, index) = name.split_once(SEPARATOR)?;
+        self.partition_named(&format!("{topic}-{index}")).filter(|at| self.stale_marker(at).ends_with(name))
+    }
+
     fn stale_marker(&self, at: &TopicPartition) -> PathBuf {
-        self.path.join(format!("{}-{}{STALE_SUFFIX}", at.topic, at.partition))
+        self.path.join(format!("{}{SEPARATOR}{}", at.topic, at.partition))
     }
 }

@@ -19,7 +19,6 @@ use super::partition_dirs::KnownDir;
 use super::repair_files::partition_of_damaged_directory;
 use super::replica_ids::{is_segment, is_used_log, read_replica_ids};
 use super::set_aside::{MOVED_SUFFIX, STRAY_SUFFIX, SetAsideDirectory, former_name, name_with_suffix};
-use super::stale_checkpoints::STALE_SUFFIX;
 use crate::parallel::in_parallel;
 
 /// Several threads read this number of topic ids. One thread needs about a second for them without the page cache.
@@ -70,8 +69,8 @@ impl ReplicaFolder {
         let (mut strays, mut found, mut set_aside) = (Strays::default(), Vec::new(), Vec::new());
         let deleted_topics: BTreeSet<_> = image.deleted_topic_ids().collect();
         let entries = self.disk.list(&self.path)?;
-        let marked = entries.iter().filter_map(|entry| self.partition_named(entry.name.strip_suffix(STALE_SUFFIX)?));
-        let marked: Vec<_> = marked.collect();
+        let empty_files = entries.iter().filter(|entry| !entry.is_dir && entry.len == 0);
+        let marked: Vec<_> = empty_files.filter_map(|entry| self.marked_partition(&entry.name)).collect();
         for entry in entries.into_iter().filter(|entry| entry.is_dir) {
             let damaged = partition_of_damaged_directory(&entry.name);
             if entry.name.ends_with(DELETED_SUFFIX) || damaged.is_some_and(|key| deleted_topics.contains(&key.topic)) {

@@ -178,6 +178,36 @@ fn a_topic_created_again_after_its_deletion_from_a_full_volume_is_damaged_only_b
 }
 
 #[test]
+fn the_marker_of_a_deleted_partition_fits_the_longest_topic_name() {
+    let (rig, name) = (Rig::new(), "a".repeat(249));
+    let old = with_topic(&Image::empty(), 1, &name, None);
+    let deleted = without_topic(&old, 1);
+    let new = with_topic(&deleted, 2, &name, None);
+    let first = rig.start_and_create(&old);
+    append(&first.replica(&name), 0);
+    first.broker.replicas.write_checkpoints().unwrap();
+    rig.disk.set_capacity(Some(0));
+    first.broker.publish(Arc::new(deleted));
+    rig.disk.set_capacity(None);
+    assert!(rig.disk.list(Path::new("/data")).unwrap().iter().all(|entry| entry.name.len() <= 255));
+    rig.kill();
+    assert_eq!(rig.try_start(&new).unwrap().1, []);
+}
+
+#[test]
+fn a_directory_with_the_name_of_a_marker_hides_no_loss() {
+    let rig = Rig::new();
+    let image = with_topic(&Image::empty(), 1, "orders", None);
+    let first = rig.start_and_create(&image);
+    append(&first.replica("orders"), 0);
+    first.broker.replicas.write_checkpoints().unwrap();
+    rig.kill();
+    rig.disk.remove_dir_all(Path::new("/data/orders-0")).unwrap();
+    rig.disk.create_dir_all(Path::new("/data/orders~0")).unwrap();
+    assert_eq!(rig.try_start(&image).unwrap().1.len(), 1);
+}
+
+#[test]
 fn checkpoints_keep_the_offsets_of_offline_replicas() {
     let rig = Rig::new();
     let image = with_topic(&with_topic(&Image::empty(), 1, "orders", None), 2, "payments", None);
