@@ -4,15 +4,15 @@
 //!
 //! If several replicas are damaged in different places, these files may contain the only intact copy of a batch.
 
-use crate::damage::{ChecksumMatch, MAGIC, MAGIC_AT, find_batch_end};
+use crate::damage::{ChecksumMatch, MAGIC, MAGIC_AT, find_batch_end, has_all_records};
 use crate::error::{AppendError, LogError};
 use crate::file_names::CUT_SUFFIX;
 use crate::log::Log;
 use crate::partition_files::retire_cut_files;
 use crate::planted::Planted;
-use crate::reader::LogReader;
+use crate::reader::{LogReader, SharedState};
 use crate::scan::{BatchScanner, ScanError};
-use odradek_disk::{Disk, DiskError, DiskFile, OpenMode};
+use odradek_disk::{DiskError, DiskFile, OpenMode};
 use odradek_model::{LeaderEpoch, Offset, Timestamp};
 use odradek_records::{Batch, BatchHeader, Batches, HEADER_BYTES, LENGTH_PREFIX_BYTES, MAX_DECOMPRESSED_BYTES};
 use std::path::PathBuf;
@@ -21,6 +21,8 @@ use std::path::PathBuf;
 const MAX_BATCH_BYTES: u64 = (HEADER_BYTES + MAX_DECOMPRESSED_BYTES) as u64;
 /// The length field of a batch without records.
 const MIN_BATCH_LENGTH: u32 = (HEADER_BYTES - LENGTH_PREFIX_BYTES) as u32;
+/// The least distance between the entries of [`SharedState::cut_index`].
+const INDEX_INTERVAL_BYTES: u64 = 1 << 20;
 
 /// A file that begins where recovery has cut the log, or at the start of a later segment.
 struct CutFile {
@@ -38,7 +40,7 @@ impl LogReader {
     pub fn read_cut_files(&self, offset: Offset, max_bytes: usize) -> Result<Vec<u8>, DiskError> {
         for cut in self.list_cut_files()?.iter().rev().filter(|cut| cut.first_offset <= offset) {
             let (mut found, mut end) = (Vec::new(), None);
-            cut.visit_batches(self.shared.disk(), |position, batch| {
+            cut.visit_batches(&self.shared, offset, |position, batch| {
                 if end.is_none() && batch.header.next_offset() <= offset {
                     return true;
                 }
@@ -66,7 +68,7 @@ impl LogReader {
         let first = files.partition_point(|cut| cut.first_offset <= offset).saturating_sub(1);
         let mut next = None;
         for cut in &files[first..] {
-            cut.visit_batches(self.shared.disk(), |_, batch| {
+            cut.visit_batches(&self.shared, offset, |_, batch| {
                 next = (batch.header.base_offset > offset).then_some(batch.header.base_offset);
                 next.is_none()
             })?;
@@ -84,7 +86,7 @@ impl LogReader {
     pub fn latest_cut_epoch(&self) -> Result<Option<LeaderEpoch>, DiskError> {
         let mut latest = None;
         for cut in self.list_cut_files()?.iter().rev() {
-            cut.visit_batches(self.shared.disk(), |_, batch| {
+            cut.visit_batches(&self.shared, Offset::MAX, |_, batch| {
                 latest = Some(batch.header.partition_leader_epoch);
                 true
             })?;
@@ -114,26 +116,40 @@ impl LogReader {
     /// # Errors
     /// Fails if the directory cannot be read or changed.
     pub fn retire_cut_files(&self) -> Result<(), DiskError> {
+        self.shared.cut_index.lock().clear();
         let directory = &self.shared.directory;
         if directory.is_closed() { Ok(()) } else { retire_cut_files(self.shared.disk(), &directory.path) }
     }
 }
 
 impl CutFile {
-    /// Calls `visit` with the position and the content of each intact batch, until it returns false.
+    /// Calls `visit` with the position and the content of each intact batch, until it returns false. May leave out batches
+    /// that end before `from`.
     ///
     /// A record's value may contain valid batches, and a corrupt length may lead to them. So the scan verifies each batch that
-    /// it passes, and ends at a damaged batch whose length is unknown.
-    fn visit_batches(&self, disk: &dyn Disk, mut visit: impl FnMut(u64, &Batch<'_>) -> bool) -> Result<(), DiskError> {
-        let file = disk.open(&self.path, OpenMode::Read)?;
+    /// it passes, including its records, and ends at a damaged batch whose length is unknown.
+    fn visit_batches(
+        &self,
+        shared: &SharedState,
+        from: Offset,
+        mut visit: impl FnMut(u64, &Batch<'_>) -> bool,
+    ) -> Result<(), DiskError> {
+        let file = shared.disk().open(&self.path, OpenMode::Read)?;
         let mut scanner = BatchScanner::whole(&*file, 0, self.size);
-        let (mut position, mut expected) = (0, self.first_offset);
+        let earlier = (self.first_offset, Offset::MIN)..=(self.first_offset, from);
+        let entry = shared.cut_index.lock().range(earlier).next_back().map(|(key, position)| (*position, key.1));
+        let (mut position, mut expected) = entry.unwrap_or((0, self.first_offset));
+        let mut indexed = position;
         while position < self.size {
             let batch = match placed_header(&mut scanner, position, expected)? {
                 Some(header) => unless_damaged(scanner.batch(&header))?,
                 None => None,
             };
-            if let Some(batch) = batch.filter(|batch| batch.verify().is_ok()) {
+            if let Some(batch) = batch.filter(|batch| batch.verify().is_ok() && has_all_records(batch)) {
+                if position - indexed >= INDEX_INTERVAL_BYTES {
+                    shared.cut_index.lock().insert((self.first_offset, batch.header.base_offset), position);
+                    indexed = position;
+                }
                 if !visit(position, &batch) {
                     break;
                 }

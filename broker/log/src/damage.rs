@@ -176,7 +176,9 @@ pub(crate) fn find_batch_end(
             summed = at;
             if checksum.finalize() as u32 == header.crc {
                 let end = position + at as u64;
-                let is_complete = has_all_records(file, header, from, end)?;
+                let mut bytes = Vec::new();
+                file.read_append(&mut bytes, (end - from) as usize, from)?;
+                let is_complete = has_all_records(&Batch { header, bytes: &bytes });
                 return Ok(if is_complete { ChecksumMatch::End(end) } else { ChecksumMatch::Forged });
             }
         }
@@ -188,13 +190,10 @@ pub(crate) fn find_batch_end(
     }
 }
 
-/// Whether the batch in `from..to` ends with its last record. A producer can choose a value that gives a part of the batch the
+/// Whether the batch ends with its last record. A producer can choose a value that gives a part of the batch the
 /// checksum of the whole.
-fn has_all_records(file: &dyn DiskFile, header: BatchHeader, from: u64, to: u64) -> Result<bool, DiskError> {
-    let mut bytes = Vec::new();
-    file.read_append(&mut bytes, (to - from) as usize, from)?;
-    let records = Batch { header, bytes: &bytes }.records();
-    Ok(records.is_ok_and(|records| records.iter().all(|record| record.is_ok())))
+pub(crate) fn has_all_records(batch: &Batch<'_>) -> bool {
+    batch.records().is_ok_and(|records| records.iter().all(|record| record.is_ok()))
 }
 
 #[cfg(test)]

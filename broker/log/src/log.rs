@@ -313,6 +313,7 @@ impl Log {
             guard: ReadGuard::default(),
             damage: DamagedRanges::new(),
             remote_offsets: Mutex::new(settings.is_tiered.then_some(0..Offset::MAX)),
+            cut_index: Mutex::default(),
         });
         let mut log = Self {
             disk,

@@ -23,6 +23,7 @@ use odradek_disk::{Disk, DiskError, DiskErrorKind, DiskFile};
 use odradek_model::{LocalStart, Offset, Timestamp};
 use odradek_records::{Batch, BatchError, BatchHeader, HEADER_BYTES};
 use parking_lot::Mutex;
+use std::collections::BTreeMap;
 use std::ops::Range;
 use std::path::Path;
 use std::sync::atomic::{AtomicI64, Ordering};
@@ -53,6 +54,9 @@ pub(crate) struct SharedState {
     pub(crate) damage: DamagedRanges,
     /// See [`LogReader::set_remote_offsets`].
     pub(crate) remote_offsets: Mutex<Option<Range<Offset>>>,
+    /// Positions of intact batches in the cut files, by the first offset of the file and the base offset of the batch. It has at
+    /// most one entry for each mebibyte of these files, which do not change while the log is open.
+    pub(crate) cut_index: Mutex<BTreeMap<(Offset, Offset), u64>>,
 }
 
 impl SharedState {

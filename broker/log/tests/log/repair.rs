@@ -4,6 +4,7 @@
 use std::path::Path;
 use std::sync::Arc;
 
+use crc_fast::CrcAlgorithm;
 use odradek_disk::{Disk, OpenMode, Outage, SimulatedDisk, read_small_file};
 use odradek_log::{
     AbortedTransaction, DamageKind, Log, LogError, LogSettings, ReadError, RewriteProgress, SegmentCache,
@@ -389,6 +390,35 @@ fn a_destroyed_length_does_not_lead_to_the_batches_at_the_end_of_a_value() {
             assert!(read(1) == served && (2..5).all(|offset| read(offset).is_empty()), "{damage:?} at byte {at}");
         }
     }
+    // The producer has also given the bytes before the forged batches the checksum of the whole batch.
+    let checksum = crc_fast::checksum(CrcAlgorithm::Crc32Iscsi, &first[21..first.len() - forged.len()]) as u32;
+    let mut bytes = whole.clone();
+    bytes[8..12].copy_from_slice(&to_forged);
+    bytes[17..21].copy_from_slice(&checksum.to_be_bytes());
+    Batch::parse(&bytes).and_then(|batch| batch.verify()).expect("the checksum is valid");
+    disk.open(&cut, OpenMode::Create).and_then(|file| file.write_at(&bytes, 0)).expect("written");
+    assert!((0..5).all(|offset| log.reader().read_cut_files(offset, 1).expect("readable").is_empty()));
+}
+
+#[test]
+fn a_read_of_a_cut_file_continues_near_the_batches_that_were_verified_before() {
+    let (disk, cut) = (new_disk(2), Path::new(DIR).join("00000000000000000000.log.cut"));
+    let mut log = open(&disk, options(LogSettings::default(), false, 0, 0)).0;
+    let value = vec![7; 400_000];
+    for _ in 0..8 {
+        log.append(batch(NOW_MS, &value), 0, NOW_MS).expect("appended");
+    }
+    disk.rename(&files(&disk, "log")[0], &cut).expect("renamed");
+    let read = |offset| {
+        let bytes = log.reader().read_cut_files(offset, 1).expect("readable");
+        Batch::parse(&bytes).ok().map(|batch| batch.header.base_offset)
+    };
+    for offset in (0..8).rev() {
+        assert_eq!(read(offset), Some(offset));
+    }
+    // A scan from the start of the file would end at this header.
+    disk.open(&cut, OpenMode::ReadWrite).and_then(|file| file.write_at(&[0; 61], 0)).expect("written");
+    assert_eq!((read(1), read(7)), (None, Some(7)));
 }
 
 #[test]
