@@ -12,9 +12,10 @@ use crate::{Image, TopicImage};
 const PREFIX: &str = "errors.deadletterqueue.topic.name.prefix";
 /// The topic setting that allows dead letters. Brokers have no default for it.
 pub const ACCEPTS_DEAD_LETTERS: &str = "errors.deadletterqueue.group.enable";
-/// The hidden group setting that names the client which last changed the group's settings for dead letters. Only brokers set
-/// it, and it is removed together with the dead letter topic. It is absent if ACLs did not apply to that client.
-pub const DEAD_LETTER_AUTHOR: &str = "errors.deadletterqueue.author";
+/// The hidden group settings that name the client which set the group's dead letter topic, and the client which last changed
+/// another setting for dead letters after that. Only brokers set them, and they are removed together with the dead letter topic.
+/// A setting is absent if ACLs did not apply to its client.
+pub const DEAD_LETTER_AUTHORS: [&str; 2] = ["errors.deadletterqueue.author", "errors.deadletterqueue.later.author"];
 
 /// The topic, if it may take dead letters. `configured` is the broker's configuration.
 ///

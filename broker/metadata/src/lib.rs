@@ -49,7 +49,7 @@ pub use controller::{
     default_replication_factor, effective_min_isr, leaderless_logs, may_stop, ongoing_reassignments, typed_reply,
 };
 pub use dead_letter_topic::{
-    ACCEPTS_DEAD_LETTERS, DEAD_LETTER_AUTHOR, creates_dead_letter_topic, dead_letter_topic, is_compacted,
+    ACCEPTS_DEAD_LETTERS, DEAD_LETTER_AUTHORS, creates_dead_letter_topic, dead_letter_topic, is_compacted,
 };
 pub use feature::SUPPORTED_FEATURE_LEVEL;
 pub use image::{

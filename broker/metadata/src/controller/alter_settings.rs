@@ -29,7 +29,7 @@ use super::internal_topics::{CLEANUP_POLICY, check_cleanup_policy};
 use super::partition_change::leave_elr;
 use super::topic_settings::{MAX_VALUE_BYTES, is_replica_list, stored_value};
 use super::{ControllerSettings, Decision, MAX_RECORDS_BYTES, cordoning, tiering_switch};
-use crate::dead_letter_topic::{DEAD_LETTER_AUTHOR, creates_dead_letter_topic, dead_letter_topic, is_compacted};
+use crate::dead_letter_topic::{DEAD_LETTER_AUTHORS, creates_dead_letter_topic, dead_letter_topic, is_compacted};
 use crate::image::partition_record;
 use crate::records::{GroupSettingRecord, TopicSettingRecord};
 use crate::{BrokerSettingsScope, Image, PartitionImage, Record, TopicImage};
@@ -369,11 +369,11 @@ fn alter_group(
             records.push(GroupSettingRecord { group_id, name: name.clone(), value, account }.into());
         }
     }
-    if new_settings.get(DEAD_LETTER_TOPIC).is_none_or(String::is_empty)
-        && new_settings.remove(DEAD_LETTER_AUTHOR).is_some()
-    {
-        let (group_id, account) = (group_id.to_owned(), account.name().map(str::to_owned));
-        records.push(GroupSettingRecord { group_id, name: DEAD_LETTER_AUTHOR.to_owned(), value: None, account }.into());
+    for name in DEAD_LETTER_AUTHORS {
+        if new_settings.get(DEAD_LETTER_TOPIC).is_none_or(String::is_empty) && new_settings.remove(name).is_some() {
+            let (group_id, account) = (group_id.to_owned(), account.name().map(str::to_owned));
+            records.push(GroupSettingRecord { group_id, name: name.to_owned(), value: None, account }.into());
+        }
     }
     check_group_settings(&new_settings, &settings.configured).map_err(InvalidChange)?;
     let ShareGroupConfig { retry_backoff_ms, retry_backoff_max_ms, .. } =
@@ -389,7 +389,7 @@ fn alter_group(
 
 /// The value of a group's setting as it is stored, or why it is invalid.
 fn group_value(name: &str, value: &str, configured: &BTreeMap<String, String>) -> Result<String, String> {
-    if name == DEAD_LETTER_AUTHOR {
+    if DEAD_LETTER_AUTHORS.contains(&name) {
         return Ok(value.to_owned());
     }
     let Some(setting) = GroupSetting::find(name) else {

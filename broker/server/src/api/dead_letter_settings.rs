@@ -4,8 +4,8 @@
 //! The brokers copy records on behalf of the client that changes the setting, so that client must be allowed to copy
 //! the records itself. For topics that the group reads only later, `queues::letter_author` checks this before each write.
 use odradek_metadata::{
-    ACCEPTS_DEAD_LETTERS, AlterSettings, CreateTopicError, CreateTopics, DEAD_LETTER_AUTHOR, NewTopic, ResourceChanges,
-    SettingOperation, SettingsResource, creates_dead_letter_topic,
+    ACCEPTS_DEAD_LETTERS, AlterSettings, CreateTopicError, CreateTopics, DEAD_LETTER_AUTHORS, NewTopic,
+    ResourceChanges, SettingOperation, SettingsResource, creates_dead_letter_topic,
 };
 use odradek_model::{DEAD_LETTER_TOPIC, TopicId};
 use odradek_net::Flow;
@@ -26,7 +26,7 @@ use crate::request::RequestContext;
 pub(super) struct Administrator {
     pub(super) client: Flow,
     pub(super) access: Access,
-    /// The value for [`DEAD_LETTER_AUTHOR`]. `None` if ACLs do not apply to the client.
+    /// The value for one of the [`DEAD_LETTER_AUTHORS`]. `None` if ACLs do not apply to the client.
     author: Option<String>,
     quota: Option<QuotaClient>,
     /// For the preparation of all groups of the request.
@@ -58,7 +58,13 @@ impl Administrator {
                 Some(author) => SettingOperation::Set(Some(author.clone())),
                 None => SettingOperation::Delete,
             };
-            changes.changes.push((DEAD_LETTER_AUTHOR.to_owned(), operation));
+            let [of_topic, of_later_change] = DEAD_LETTER_AUTHORS.map(str::to_owned);
+            if changes.changes.iter().any(|(name, _)| name == DEAD_LETTER_TOPIC) {
+                changes.changes.extend([(of_topic, operation), (of_later_change, SettingOperation::Delete)]);
+            } else {
+                // This client has not chosen the topic, and may not even know it.
+                changes.changes.push((of_later_change, operation));
+            }
         }
         Ok(())
     }
@@ -71,8 +77,8 @@ impl Administrator {
         validate_only: bool,
     ) -> Result<bool, ApiError> {
         let SettingsResource::Group(group) = &changes.resource else { return Ok(false) };
-        if changes.changes.iter().any(|(name, _)| name == DEAD_LETTER_AUTHOR) {
-            return Err((ErrorCode::InvalidConfig, format!("only brokers can change {DEAD_LETTER_AUTHOR}")));
+        if let Some((name, _)) = changes.changes.iter().find(|(name, _)| DEAD_LETTER_AUTHORS.contains(&name.as_str())) {
+            return Err((ErrorCode::InvalidConfig, format!("only brokers can change {name}")));
         }
         let Some(topic) = affected_topic(broker, group, changes) else { return Ok(false) };
         let timed_out = || (ErrorCode::RequestTimedOut, "the dead letter topic was not checked in time".to_owned());

@@ -1,16 +1,16 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Keeps dead letters from exposing records to the *author*, which is the client that last changed a group's settings for dead
+//! Keeps dead letters from exposing records to an *author*, which is a client that has changed a group's settings for dead
 //! letters (docs/protocol/share-groups.md, "Permissions").
 //!
 //! The check at the time of that change cannot know which topics the group will read later. The change therefore stores its
 //! author, and the leader of a job checks the author's permissions before it writes the letter.
 use std::net::IpAddr;
 
-use odradek_metadata::{BrokerSettings, DEAD_LETTER_AUTHOR, Image};
+use odradek_metadata::{BrokerSettings, DEAD_LETTER_AUTHORS, Image};
 use odradek_model::{DEAD_LETTER_TOPIC, Principal};
 use odradek_security::acl::{Action, Operation, ResourceType};
 
-/// The value of [`DEAD_LETTER_AUTHOR`] for a client.
+/// The value of one of the [`DEAD_LETTER_AUTHORS`] for a client.
 pub(crate) fn encode(principal: &Principal, host: IpAddr) -> String {
     format!("{host} {principal}")
 }
@@ -20,7 +20,7 @@ fn decode(value: &str) -> Option<(Principal, IpAddr)> {
     Some((principal.parse().ok()?, host.parse().ok()?))
 }
 
-/// Fails if the author may use the dead letter topic `target`, but may not read the topic `source`. An author without access
+/// Fails if an author may use the dead letter topic `target`, but may not read the topic `source`. An author without access
 /// to either topic gains nothing from the letters, so the removal of an account does not stop the queues that it has set up.
 pub(super) fn check(
     image: &Image,
@@ -29,20 +29,20 @@ pub(super) fn check(
     source: &str,
     target: &str,
 ) -> Result<(), String> {
-    let author = image.group_settings(group).and_then(|own| own.get(DEAD_LETTER_AUTHOR));
-    let Some((author, authorizer)) = author.zip(settings.authorizer()) else { return Ok(()) };
-    let is_safe = decode(author).is_some_and(|(principal, host)| {
-        let allows = |operation: Operation, name: &str| {
-            let action = Action { principal: &principal, host, operation, resource: ResourceType::Topic, name };
-            authorizer.allows(image.acls(), &action)
-        };
-        allows(Operation::Read, source) || !(allows(Operation::Read, target) || allows(Operation::Write, target))
-    });
-    if is_safe {
-        return Ok(());
-    }
+    let Some((own, authorizer)) = image.group_settings(group).zip(settings.authorizer()) else { return Ok(()) };
+    let is_safe = |author: &str| {
+        decode(author).is_some_and(|(principal, host)| {
+            let allows = |operation: Operation, name: &str| {
+                let action = Action { principal: &principal, host, operation, resource: ResourceType::Topic, name };
+                authorizer.allows(image.acls(), &action)
+            };
+            allows(Operation::Read, source) || !(allows(Operation::Read, target) || allows(Operation::Write, target))
+        })
+    };
+    let mut authors = DEAD_LETTER_AUTHORS.into_iter().filter_map(|name| own.get(name));
+    let Some(author) = authors.find(|author| !is_safe(author.as_str())) else { return Ok(()) };
     Err(format!(
-        "the client {author:?} has chosen the dead letter topic {target}, but may not read topic {source}; allow that, or set \
+        "the client {author:?} has set up the dead letters for {target}, but may not read topic {source}; allow that, or set \
          {DEAD_LETTER_TOPIC} again with another account"
     ))
 }

@@ -5,7 +5,7 @@
 use std::time::Duration;
 
 use odradek_harness::{TIMEOUT, wait_until_async};
-use odradek_metadata::{ACCEPTS_DEAD_LETTERS, ControllerCommand, CreateAcls, DEAD_LETTER_AUTHOR};
+use odradek_metadata::{ACCEPTS_DEAD_LETTERS, ControllerCommand, CreateAcls, DEAD_LETTER_AUTHORS};
 use odradek_model::{DEAD_LETTER_TOPIC, Principal, TopicIdPartition};
 use odradek_partition::Isolation;
 use odradek_records::{BatchBuilder, BatchOptions};
@@ -305,7 +305,9 @@ async fn a_dead_letter_topic_that_was_set_before_a_subscription_gets_no_unreadab
     for removes_bob in [false, true] {
         let (cluster, key) = cluster(&[]).await;
         divert_dead_letters(&cluster).await;
-        assert_eq!(set_as_bob(&cluster, DEAD_LETTER_AUTHOR, "127.0.0.1 User:alice", false).await, 40);
+        for name in DEAD_LETTER_AUTHORS {
+            assert_eq!(set_as_bob(&cluster, name, "127.0.0.1 User:alice", false).await, 40);
+        }
         assert_eq!(reset(&cluster, "alice", "open", 0).await, 0);
         assert_letter_waits(&cluster, &key).await;
         if removes_bob {
@@ -324,7 +326,26 @@ async fn a_dead_letter_topic_that_was_set_before_a_subscription_gets_no_unreadab
         }
         wait_until_async("the letter is written", || letters(&cluster) > 0).await;
         assert_eq!(set_as_bob(&cluster, DEAD_LETTER_TOPIC, "", false).await, 0);
-        assert!(cluster.image().group_settings("g").is_none_or(|own| !own.contains_key(DEAD_LETTER_AUTHOR)));
+        assert!(cluster.image().group_settings("g").is_none_or(|own| !own.contains_key(DEAD_LETTER_AUTHORS[0])));
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_author_of_a_dead_letter_topic_and_the_author_of_a_later_change_are_both_checked() {
+    const COPY: &str = "errors.deadletterqueue.copy.record.enable";
+    for is_topic_of_bob in [true, false] {
+        let (cluster, key) = cluster(&[]).await;
+        divert_dead_letters(&cluster).await;
+        if is_topic_of_bob {
+            assert_eq!(alter_one(&cluster, set("g", COPY, "true")).await.0, 0);
+        } else {
+            assert_eq!(alter_one(&cluster, set("g", DEAD_LETTER_TOPIC, "dlq.g")).await.0, 0);
+            assert_eq!(set_as_bob(&cluster, COPY, "true", false).await, 0);
+        }
+        assert_eq!(reset(&cluster, "alice", "open", 0).await, 0);
+        assert_letter_waits(&cluster, &key).await;
+        assert_eq!(alter_one(&cluster, set("g", DEAD_LETTER_TOPIC, "dlq.g")).await.0, 0);
+        wait_until_async("the letter is written", || letters(&cluster) > 0).await;
     }
 }
 
