@@ -161,3 +161,21 @@ fn a_queue_is_created_only_with_all_permissions_and_then_works_without_warnings(
     }
     assert_eq!(alice.json("queue delete q --yes")["warnings"], json!([]));
 }
+
+#[test]
+fn dead_letters_are_counted_and_shown_without_read_on_the_notes_of_a_redrive() {
+    let dev = secured_cluster();
+    let (admin, alice) = (Account::new(&dev, "admin", "secret"), Account::new(&dev, "alice", "word"));
+    admin.ok("user create alice", "word");
+    for acl in ["describe,describe-configs --group *", "describe --topic *", "read --topic dlq.q"] {
+        admin.ok(&format!("acl create --principal User:alice --operation {acl}"), "");
+    }
+    admin.ok("queue create q", "");
+    admin.ok("produce q", "a\nb");
+    admin.ok("consume q --queue q -n2 --acknowledge reject", "");
+    odradek_harness::wait_until("the dead letters", || alice.json("queue describe q")["deadLetters"] == 2);
+    admin.ok("queue redrive q -n1 --yes", "");
+    assert_eq!(alice.json("queue describe q")["deadLetters"], 1);
+    assert_eq!(alice.json("queue peek q --dead")["records"].as_array().unwrap().len(), 1);
+    crate::assert_has(&alice.error("queue redrive q --yes", "", 1), "Read permission on topic dlq.q.redriven");
+}

@@ -149,8 +149,10 @@ impl Redrive {
     /// Prepares to send the letters of a backlog. Changes nothing.
     ///
     /// # Errors
-    /// Fails if the group has no topic that the account may describe, or if its offsets cannot be read.
+    /// Fails if the group has no topic that the account may describe, or if its offsets or the notes of earlier
+    /// redrives cannot be read.
     pub async fn plan(client: &mut Client, backlog: Backlog, mut request: RedriveRequest) -> Result<Self, Error> {
+        backlog.sent.check_is_readable()?;
         let group = backlog.group.clone();
         let mut targets: BTreeSet<_> = client.share_start_offsets(&group).await?.into_keys().collect();
         targets.retain(|target| target.topic != backlog.topic);

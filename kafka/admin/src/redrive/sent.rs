@@ -43,6 +43,7 @@ struct Entry {
 }
 
 #[derive(Debug, Default)]
+#[expect(clippy::struct_excessive_bools, reason = "independent flags")]
 pub(crate) struct SentLetters {
     topic: String,
     group: String,
@@ -57,6 +58,8 @@ pub(crate) struct SentLetters {
     skips_trails: bool,
     /// Whether the account may not even find out if the topic exists.
     is_hidden: bool,
+    /// Whether the topic exists, but the account may not read it.
+    is_unreadable: bool,
     /// Whether the topic contains records that no redrive has written.
     is_foreign: bool,
     writer: Option<TopicWriter>,
@@ -74,16 +77,36 @@ impl SentLetters {
             sent.is_hidden = error.is_denied();
             return if sent.is_hidden || error.is_not_found() { Ok(sent) } else { Err(error) };
         }
-        let (ranges, mask) = (stored_ranges(client, &topic).await?, TopicMask::default());
-        let mut cursor = Cursor::open(client, &topic, ranges.into_iter().collect()).await?;
+        match Box::pin(sent.read(client, &topic)).await {
+            Err(error) if error.is_denied() => sent.is_unreadable = true,
+            outcome => outcome?,
+        }
+        Ok(sent)
+    }
+
+    async fn read(&mut self, client: &Client, topic: &TopicName) -> Result<(), Error> {
+        let (ranges, mask) = (stored_ranges(client, topic).await?, TopicMask::default());
+        let mut cursor = Cursor::open(client, topic, ranges.into_iter().collect()).await?;
         while !cursor.unread().is_empty() {
             let step = cursor.step(&mask, |_, record| {
-                sent.replay(record.key.unwrap_or_default(), record.value.unwrap_or_default());
+                self.replay(record.key.unwrap_or_default(), record.value.unwrap_or_default());
                 ControlFlow::Continue(())
             });
             step.await?;
         }
-        Ok(sent)
+        Ok(())
+    }
+
+    /// Fails if there may be entries that this account cannot read. It can still count and show letters, but would
+    /// send some twice.
+    pub(super) fn check_is_readable(&self) -> Result<(), Error> {
+        if self.is_unreadable {
+            return Err(Error::Conflict(format!(
+                "this account needs the Read permission on topic {}, which records the dead letters that were sent",
+                self.topic
+            )));
+        }
+        Ok(())
     }
 
     fn replay(&mut self, key: &[u8], value: &[u8]) {
@@ -166,7 +189,7 @@ impl SentLetters {
 
     /// A warning if the entries are unknown.
     pub(super) fn missing(&self) -> Option<String> {
-        self.is_hidden.then(|| {
+        (self.is_hidden || self.is_unreadable).then(|| {
             format!(
                 "This account may not read topic {}. If an earlier redrive kept some dead letters, the letters that it \
                  sent count as not sent.",
