@@ -22,6 +22,9 @@ pub const DIRECTORIES_SET_ASIDE: &str = "DirectoriesSetAside";
 /// Reason of `Available` while clients can use the cluster, but background tasks of replicas make no progress.
 pub const TASKS_STALLED: &str = "TasksStalled";
 
+/// The end of the message about stalled tasks.
+const STALL_ADVICE: &str = "; see docs/guides/alerts.md#odradektaskstalled";
+
 /// Number of brokers that a message names, each with one example. An example usually has less than 200 characters, and at most
 /// [`MAX_EXAMPLE_LENGTH`], so the next step at the end of the message always fits into its 2,048 characters.
 const MAX_NAMED_BROKERS: usize = 3;
@@ -39,9 +42,8 @@ pub(super) fn conditions(
 ) -> Vec<NewCondition> {
     let kept = |type_: &'static str| {
         let before = conditions::find(previous, type_)?;
-        let mut silent = brokers.iter().filter(|id| !findings.contains_key(id));
-        let names_silent_broker = silent.any(|id| before.message.contains(&subject(*id)));
-        names_silent_broker.then(|| new_condition(type_, true, before.reason.clone(), before.message.clone()))
+        names_silent_broker(&before.message, findings, brokers)
+            .then(|| new_condition(type_, true, before.reason.clone(), before.message.clone()))
     };
     let found = [
         (REPLICA_DAMAGED, unrepaired(findings).or_else(|| repairing(findings))),
@@ -49,6 +51,11 @@ pub(super) fn conditions(
         (DIRECTORIES_SET_ASIDE, set_aside(findings)),
     ];
     found.into_iter().filter_map(|(type_, condition)| condition.or_else(|| kept(type_))).collect()
+}
+
+/// Whether a message names one of the Cluster's `brokers` that has not answered.
+fn names_silent_broker(message: &str, findings: &BTreeMap<i32, LogDirFindings>, brokers: &[i32]) -> bool {
+    brokers.iter().any(|id| !findings.contains_key(id) && message.contains(&subject(*id)))
 }
 
 /// Reason and note of an event for each of these conditions that is in `previous`, and no longer in `current`.
@@ -92,7 +99,19 @@ pub(super) fn stalled_tasks(findings: &BTreeMap<i32, LogDirFindings>) -> Option<
         let first = format!("{}-{}: {}", first.topic, first.partition_index, without_durations(&first.detail));
         Some(format!("{count} stalled {noun} ({})", example(&first, count)))
     })?;
-    Some(format!("; {found}; see docs/guides/alerts.md#odradektaskstalled"))
+    Some(format!("; {found}{STALL_ADVICE}"))
+}
+
+/// The result of [`stalled_tasks`] in the `previous` conditions, while it names one of the `brokers` that has not answered.
+/// A broker whose volume hangs may answer only now and then.
+pub(super) fn earlier_stalled_tasks(
+    findings: &BTreeMap<i32, LogDirFindings>,
+    brokers: &[i32],
+    previous: &[Condition],
+) -> Option<String> {
+    let message = &conditions::find(previous, "Available")?.message;
+    let stalls = message.get(message.find("; broker ")?..)?;
+    (stalls.ends_with(STALL_ADVICE) && names_silent_broker(stalls, findings, brokers)).then(|| stalls.to_owned())
 }
 
 /// Turns `A for 70 s: B (3 s ago)` into `A: B`. Each reconciliation would otherwise write another status.
@@ -246,6 +265,20 @@ mod tests {
             lagging.contains("(such as orders-3: replication has not gained on the leader: throttled)"),
             "{lagging}"
         );
+    }
+
+    #[test]
+    fn a_stall_ends_only_when_its_broker_answers_or_is_removed() {
+        let found = LogDirFindings { stalled: affected(1, "no space"), ..LogDirFindings::default() };
+        let stalls = stalled_tasks(&BTreeMap::from([(2, found)])).unwrap();
+        let available =
+            new_condition("Available", true, TASKS_STALLED, format!("all partitions have a leader{stalls}"));
+        let previous = conditions::merge(&[], vec![available], None, &Time(Timestamp::UNIX_EPOCH));
+        let kept = |answering: i32, brokers: &[i32]| {
+            earlier_stalled_tasks(&BTreeMap::from([(answering, LogDirFindings::default())]), brokers, &previous)
+        };
+        assert_eq!(kept(0, &[0, 2]), Some(stalls));
+        assert_eq!([kept(2, &[0, 2]), kept(0, &[0])], [None, None]);
     }
 
     #[test]

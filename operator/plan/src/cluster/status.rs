@@ -207,7 +207,7 @@ fn new_conditions(
     brokers: &[BrokerStatus],
     now: &Time,
 ) -> Vec<NewCondition> {
-    let available = available(report);
+    let available = available(cluster, report, brokers);
     let storage = storage_ready(valid, report);
     let configuration = configuration::written(valid, report);
     let brokers_ready = brokers::condition(cluster, valid, brokers);
@@ -309,7 +309,7 @@ fn paused(cluster: &Cluster, valid: &ValidatedCluster) -> Option<NewCondition> {
     Some(new_condition("Paused", true, "SpecPaused", message))
 }
 
-fn available(report: &ReconcileReport) -> NewCondition {
+fn available(cluster: &Cluster, report: &ReconcileReport, brokers: &[BrokerStatus]) -> NewCondition {
     let no_broker = |message| new_condition("Available", false, "NoBrokerReady", message);
     let view = match &report.view {
         None => return no_broker("no broker runs"),
@@ -336,7 +336,10 @@ fn available(report: &ReconcileReport) -> NewCondition {
         let (listed, cause) = (&view.leaderless_partitions, findings::leaderless_cause(view).unwrap_or_default());
         return partitions("PartitionsOffline", "have no leader", counts.leaderless, listed, &cause);
     }
-    let stalls = findings::stalled_tasks(&report.findings);
+    let stalls = findings::stalled_tasks(&report.findings).or_else(|| {
+        let ids: Vec<i32> = brokers.iter().map(|broker| broker.id).collect();
+        findings::earlier_stalled_tasks(&report.findings, &ids, &cluster.status.as_ref()?.conditions)
+    });
     let (reason, cause) = stalls.as_deref().map_or(("PartitionsOnline", ""), |cause| (findings::TASKS_STALLED, cause));
     if counts.under_min_in_sync > 0 {
         let listed = &view.under_min_in_sync_partitions;
