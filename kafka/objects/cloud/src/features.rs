@@ -29,8 +29,8 @@ impl Feature {
     }
 }
 
-/// The features that a store has turned out to lack. A feature is not tried again before the process restarts, because
-/// several servers with different versions may share one address.
+/// The features that a store has turned out to lack. Until the process restarts, such a feature is tried only after its
+/// replacement was rejected, because several servers with different versions may share one address.
 #[derive(Default)]
 pub(crate) struct MissingFeatures {
     crc: AtomicBool,
@@ -58,11 +58,14 @@ impl MissingFeatures {
         preferred: impl Future<Output = Result<(), StoreFailure>>,
         replacement: impl Future<Output = Result<(), StoreFailure>>,
     ) -> Result<(), StoreFailure> {
-        if !self.contains(feature) {
-            let result = preferred.await;
-            if !result.as_ref().is_err_and(may_be_unsupported) {
-                return result;
-            }
+        if self.contains(feature) {
+            // A server may need the feature without confirming it, as a bucket with Object Lock needs a checksum header.
+            let result = replacement.await;
+            return if result.as_ref().is_err_and(may_be_unsupported) { preferred.await.or(result) } else { result };
+        }
+        let result = preferred.await;
+        if !result.as_ref().is_err_and(may_be_unsupported) {
+            return result;
         }
         replacement.await?;
         self.insert(feature);

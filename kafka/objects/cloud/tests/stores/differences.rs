@@ -53,6 +53,19 @@ async fn the_crc_is_used_only_while_the_server_confirms_it() {
 }
 
 #[tokio::test]
+async fn a_server_that_needs_the_crc_without_confirming_it_still_gets_its_uploads() {
+    let server = ScriptedServer::start(|head| {
+        if head.contains(CRC) { response(200, ETAG, "") } else { error(400, "InvalidRequest", "") }
+    })
+    .await;
+    let store = server.store("s3");
+    for key in ["a", "b"] {
+        store.put(key, chunks("abc")).await.unwrap();
+    }
+    assert_eq!(checksums(&server).await, [(true, false), (false, true), (true, false)]);
+}
+
+#[tokio::test]
 async fn a_configured_checksum_is_never_replaced() {
     for (checksum, expected) in [(UploadChecksum::Crc64Nvme, (true, false)), (UploadChecksum::Sha256, (false, true))] {
         let server = ScriptedServer::start(|_| error(501, "NotImplemented", "")).await;
