@@ -215,6 +215,8 @@ pub struct Profile {
     pub image_lag: u64,
     /// Whether brokers stop applying the metadata for seconds, while settings change.
     pub stalls_metadata: bool,
+    /// Whether every second producer names librdkafka as its software, for which the brokers have stricter rules about retries.
+    pub names_librdkafka: bool,
     /// Chance that a transaction coordinator learns of its successor only after seconds.
     pub coordinator_lag: u64,
     /// Whether the administrator mostly moves leaders.
@@ -314,6 +316,7 @@ impl Profile {
             admin_ms: (2_000, 8_000),
             image_lag: 50,
             stalls_metadata: false,
+            names_librdkafka: true,
             coordinator_lag: 0,
             moves_leaders: false,
             moves_coordinators: false,

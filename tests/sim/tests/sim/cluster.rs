@@ -190,6 +190,8 @@ fn find_planted_bugs_of_transactions(bugs: &[(Planted, Emphasis, Expected)]) {
     let profile_of = |seed, (bug, emphasis), is_planted: bool| Profile {
         planted: is_planted.then_some(bug),
         transactions: true,
+        // For librdkafka, the comparison of checksums would reject the duplicates that this bug accepts.
+        names_librdkafka: !matches!(bug, Planted::Log(LogBug::EndedTransactionsHaveDuplicates)),
         ..Profile::with(seed, emphasis)
     };
     let bugs = bugs.iter().map(|&(bug, emphasis, expected)| ((bug, emphasis), expected));

@@ -38,7 +38,7 @@ use crate::cluster::message::{
 };
 use crate::cluster::observation::ProcessObservation;
 use crate::cluster::peer_frames::read_response;
-use crate::cluster::workload::TRANSACTIONAL;
+use crate::cluster::workload::{TRANSACTIONAL, names_librdkafka};
 use crate::network::Endpoint;
 
 pub(super) const CLIENT_LISTENER: &str = "PLAIN";
@@ -106,6 +106,9 @@ impl Process {
             host: Arc::clone(&self.host),
             broker: Arc::clone(&self.broker),
         };
+        if names_librdkafka(&self.host.profile, from, &request) {
+            connection.context.set_client_software("librdkafka", "2");
+        }
         let in_flight = is_client.then(|| self.client_requests.token());
         let has_response = !matches!(request, Request::Produce { acks: Acks::None, .. });
         self.host.scheduler.start(Box::pin(async move {

@@ -2,7 +2,9 @@
 //! The behaviour of a transactional producer, which depends on the profile of the run. Probabilities are given per
 //! mille.
 
+use crate::cluster::message::Request;
 use crate::cluster::profile::{Emphasis, Profile};
+use crate::network::Endpoint;
 
 #[derive(Clone, Copy, Debug)]
 pub(in crate::cluster) struct Habits {
@@ -53,7 +55,17 @@ impl Habits {
             },
             // A new coordinator does not know of a refused AddPartitionsToTxn (transactions.md).
             Emphasis::Faultless => Self { aborts_behind_adds: 0, pauses: 0, always_looks_up: true, ..usual },
-            _ => Self { reuses_sequences: client.is_multiple_of(2), ..usual },
+            _ => Self { reuses_sequences: is_librdkafka(client), ..usual },
         }
     }
+}
+
+/// Whether the sender of this request is a producer that names librdkafka as its software.
+pub(in crate::cluster) fn names_librdkafka(profile: &Profile, from: Endpoint, request: &Request) -> bool {
+    profile.names_librdkafka
+        && matches!((from, request), (Endpoint::Client(client), Request::Produce { .. }) if is_librdkafka(client))
+}
+
+const fn is_librdkafka(client: usize) -> bool {
+    client.is_multiple_of(2)
 }
