@@ -163,6 +163,21 @@ fn a_queue_is_created_only_with_all_permissions_and_then_works_without_warnings(
 }
 
 #[test]
+fn a_refused_creation_does_not_set_the_dead_letter_topic_of_another_account_again() {
+    let dev = secured_cluster();
+    let (admin, alice) = (Account::new(&dev, "admin", "secret"), Account::new(&dev, "alice", "word"));
+    admin.ok("user create alice", "word");
+    admin.ok("queue create q", "");
+    for acl in ["all --group q", "read --topic q", "all --topic dlq.a_b", "all --topic dlq.a.b"] {
+        admin.ok(&format!("acl create --principal User:alice --operation {acl}"), "");
+    }
+    // The brokers would refuse to let Alice set `dlq.q`, and her first topic would then remain.
+    crate::assert_has(&alice.error("queue create q --topic dlq.a_b --dead-letter-topic dlq.a.b", "", 1), "collides");
+    assert!(!admin.ok("topic list", "").contains("dlq.a"));
+    assert_eq!(admin.json("queue create q")["deadLetterTopic"], "dlq.q");
+}
+
+#[test]
 fn dead_letters_are_counted_and_shown_without_read_on_the_notes_of_a_redrive() {
     let dev = secured_cluster();
     let (admin, alice) = (Account::new(&dev, "admin", "secret"), Account::new(&dev, "alice", "word"));

@@ -128,12 +128,15 @@ pub async fn create(client: &mut Client, queue: &NewQueue) -> Result<CreatedQueu
     let missing = Box::pin(validate(client, queue, &mut result)).await?;
 
     let steps = async {
+        // Only settings that were changed may be undone.
+        let settings = std::mem::take(&mut result.changed_settings);
         for new in missing {
             if topic::create_if_missing(client, &new).await? {
                 result.created_topics.push(new.name);
             }
         }
-        change_settings(client, name, &result.changed_settings, false).await?;
+        change_settings(client, name, &settings, false).await?;
+        result.changed_settings = settings;
         if needs_start { start(client, name, &jobs, reset).await } else { Ok(()) }
     };
     match Box::pin(steps).await {
@@ -206,6 +209,15 @@ async fn undo(client: &mut Client, made: &CreatedQueue, own: &BTreeMap<String, S
         && let Some(GroupDescription::Share(_)) = client.describe_group(&made.name).await?
     {
         client.delete_group(&made.name).await?;
+    }
+    // The brokers copy jobs to a dead letter topic with the permissions of the account that has set it.
+    if made.changed_settings.contains_key(DEAD_LETTER_TOPIC)
+        && let Some(earlier) = own.get(DEAD_LETTER_TOPIC).filter(|topic| !topic.is_empty())
+    {
+        return Err(Error::Conflict(format!(
+            "its new settings and topics stay, because returning to the dead letter topic {earlier} with this account could \
+             show jobs to that topic's readers"
+        )));
     }
     let earlier: Vec<_> = made.changed_settings.keys().map(|name| (name.clone(), own.get(name).cloned())).collect();
     if !earlier.is_empty() {
