@@ -232,7 +232,7 @@ check-stores: setup-base ## The contract of object stores with MinIO, SeaweedFS 
 
 .PHONY: check-isolation
 check-isolation: setup-base ## Attacks a broker with every request, with and without an account, while other clients are measured; ARGS=--help for more.
-	$(DIST_BUILD) odradek-isolation
+	$(BUILD) build_dist odradek-broker odradek-isolation $(if $(filter --dev,$(ARGS)),odradek)
 	$(BUILD) use_programs dist && $(CARGO_TARGET_DIR)/dist/odradek-isolation $(ARGS)
 
 # The scenarios on Kubernetes that call `goals::check`.

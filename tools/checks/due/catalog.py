@@ -323,7 +323,8 @@ SPEED = [
           setup="make setup-clients && tools/setup/failover-writers", build=f"{DIST_BUILD} odradek-failover",
           failure=r"^odradek-failover: "),
     Check("check-isolation", "make check-isolation", 25, days=14, needs_idle_machine=True, evidence="",
-          setup="make setup-base", build=f"{DIST_BUILD} odradek-isolation", failure=r"^\d+/\d+ (?!.*: ok$)|^odradek-isolation: "),
+          setup="make setup-base", build="build_dist odradek-broker odradek-isolation",
+          failure=r"^\d+/\d+ (?!.*: ok$)|^odradek-isolation: "),
     *target("check-speed", {
         "broker": part(
             "cargo_test_optimised --test assembly --test server -- --ignored --nocapture --test-threads=1",
