@@ -65,6 +65,8 @@ fn profile_of(seed: u64) -> Profile {
         }
         Err(_) => Profile::of_seed(seed),
     };
+    // A broker leaves only while the faults last, and in the usual time two of three such histories do not move all its replicas.
+    let profile = if profile.leaving { Profile { faults_ms: 2 * profile.faults_ms, ..profile } } else { profile };
     let profile =
         Profile { deletes_records: profile.deletes_records || std::env::var("ODRADEK_DELETIONS").is_ok(), ..profile };
     let profile = Profile { restores: profile.restores || std::env::var("ODRADEK_RESTORES").is_ok(), ..profile };
