@@ -173,5 +173,9 @@ fn main() -> Result<()> {
     let [bootstrap, topic, partitions, writer, timeout_ms] = arguments.as_slice() else {
         bail!("usage: odradek-transfers BOOTSTRAP TOPIC PARTITIONS WRITER TRANSACTION_TIMEOUT_MS [--impatient]");
     };
-    Transfers::new(bootstrap, topic, partitions.parse()?, writer.parse()?, timeout_ms, is_impatient)?.run()
+    let transfers = Transfers::new(bootstrap, topic, partitions.parse()?, writer.parse()?, timeout_ms, is_impatient)?;
+    let outcome = transfers.run();
+    // The error is printed only after the clients are closed. If the process hangs, this line shows in which part.
+    writeln!(std::io::stdout(), "closing the clients")?;
+    outcome
 }
