@@ -166,6 +166,25 @@ impl Drop for Log {
     }
 }
 
+/// Makes the topic id of a recovered log durable, unless the log is known to have been complete before.
+fn complete_creation(
+    disk: &dyn Disk,
+    dir: &Path,
+    topic_id: TopicId,
+    has_topic_id: bool,
+    was_complete: bool,
+) -> Result<(), LogError> {
+    if !has_topic_id {
+        // Last: if the id exists, later starts assume that the names of the directory and of the first segment are
+        // durable. Otherwise a log that a loss of power removed would count as damaged.
+        partition_metadata::write_topic_id(disk, dir, topic_id)?;
+    } else if !was_complete {
+        // An earlier attempt may have ended between the id and the fsync of the directory.
+        disk.sync_dir(dir)?;
+    }
+    Ok(())
+}
+
 /// Recovery has fsynced the sealed segments above the recovery point, but only a flush raises it. The last one stands for all
 /// of them, since there may be thousands.
 fn last_unflushed_segment(
@@ -285,14 +304,7 @@ impl Log {
             planted,
         }
         .recover(progress)?;
-        if !has_topic_id {
-            // Last: if the id exists, later starts assume that the names of the directory and of the first segment are
-            // durable. Otherwise a log that a loss of power removed would count as damaged.
-            partition_metadata::write_topic_id(&*disk, &dir, topic_id)?;
-        } else if expected.map_or(!is_identified, |expected| !expected.existed) {
-            // An earlier attempt may have ended between the id and the fsync of the directory.
-            disk.sync_dir(&dir)?;
-        }
+        complete_creation(&*disk, &dir, topic_id, has_topic_id, expected.map_or(is_identified, |log| log.existed))?;
         let (mut producers, report, end) = (recovered.producers, recovered.report, recovered.log_end);
         producers.expire(now_ms, settings.producer_id_expiration_ms);
         let recovery_point = if had_clean_shutdown { end } else { recovery_point.clamp(0, end) };
