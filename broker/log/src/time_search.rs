@@ -136,7 +136,7 @@ impl LogReader {
         Ok(newest)
     }
 
-    /// The record of a segment with the largest timestamp. `largest` is that of all batches which the segment ever had.
+    /// The record of a segment with the largest timestamp. `largest` is the highest timestamp that the segment ever contained.
     ///
     /// Usually reads the batches of one index interval. If the record was deleted, or is not below `up_to`, it reads further
     /// batches of the segment.
