@@ -2,14 +2,25 @@
 //! Kubeconfig files for the admin of a test cluster and for its components.
 
 use std::path::Path;
+use std::time::Duration;
 
 use anyhow::{Context, Result};
+use hyper_util::client::legacy::{self, connect::HttpConnector};
+use hyper_util::rt::TokioExecutor;
 use k8s_openapi::ByteString;
+use kube::client::ConfigExt;
+use kube::client::retry::RetryPolicy;
 use kube::config::{KubeConfigOptions, Kubeconfig};
 use kube::{Client, Config};
 use serde_json::json;
+use tower::retry::RetryLayer;
+use tower::{BoxError, ServiceBuilder};
 
 use crate::certificates::Identity;
+
+/// How long a connection may wait in the pool. The API server closes a connection after 32 s without a first request, and after
+/// 90 s without a further one. A request that is sent at that moment fails, and tests do not repeat their requests.
+const MAX_IDLE_TIME: Duration = Duration::from_secs(15);
 
 /// A kubeconfig as JSON (which is YAML) with everything embedded.
 pub fn render(server: &str, authority: &str, identity: &Identity) -> String {
@@ -33,7 +44,23 @@ fn base64(pem: &str) -> ByteString {
 
 /// A client for the cluster of a kubeconfig file.
 pub async fn client(kubeconfig: &Path) -> Result<Client> {
-    Ok(Client::try_from(config(kubeconfig).await?)?)
+    client_with(&config(kubeconfig).await?)
+}
+
+/// A client for this configuration. Unlike `Client::try_from`, it drops idle connections before the API server does.
+pub fn client_with(config: &Config) -> Result<Client> {
+    let mut tcp = HttpConnector::new();
+    tcp.enforce_http(false);
+    tcp.set_connect_timeout(config.connect_timeout);
+    let tls = config.rustls_https_connector_with_connector(tcp)?;
+    let service = ServiceBuilder::new()
+        .layer(config.base_uri_layer())
+        .option_layer(config.default_retry.then(|| RetryLayer::new(RetryPolicy::server_retry())))
+        .option_layer(config.auth_layer()?)
+        .layer(config.extra_headers_layer()?)
+        .map_err(BoxError::from)
+        .service(legacy::Client::builder(TokioExecutor::new()).pool_idle_timeout(MAX_IDLE_TIME).build(tls));
+    Ok(Client::new(service, &config.default_namespace))
 }
 
 /// The configuration of [`client`], for tests that change it.

@@ -43,7 +43,7 @@ pub(crate) async fn start_kubernetes() -> (ControlPlane, Client, Config) {
     let mut config = odradek_e2e::kubeconfig::config(plane.kubeconfig()).await.unwrap();
     // As in the operator's `run`.
     config.default_retry = false;
-    let client = Client::try_from(config.clone()).unwrap();
+    let client = odradek_e2e::kubeconfig::client_with(&config).unwrap();
     install_definitions(&client).await;
     (plane, client, config)
 }
