@@ -280,7 +280,8 @@ impl CleaningPass {
                 let deleted = segment.base_offset..reader.local_start().0.min(end_offset - 1);
                 let ends = self.shared.damage.within(&deleted).into_iter().map(|damage| damage.offsets.end);
                 let given_up_end = ends.filter(|end| *end <= deleted.end).max().unwrap_or(0);
-                let position = u64::from(loaded.indexes.position_of(from.max(given_up_end - 1)));
+                let indexed = u64::from(loaded.indexes.position_of(from.max(given_up_end - 1)));
+                let position = segment.skip_damage(indexed, given_up_end);
                 let next_offset = segment.base_offset;
                 Ok(Some(Source { segment: (segment, loaded), end_offset, position, next_offset, given_up_end }))
             }

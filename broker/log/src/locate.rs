@@ -88,7 +88,7 @@ impl LogReader {
         }
         let (file, looked_up) =
             segment.look_up_if_loaded(&self.shared.cache, |indexes| indexes.position_before(from))?;
-        let mut begin = hint.unwrap_or(looked_up);
+        let mut begin = hint.unwrap_or_else(|| segment.skip_damage(looked_up, from));
         if too_little_after(begin) {
             return None;
         }

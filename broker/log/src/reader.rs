@@ -483,6 +483,7 @@ impl LogReader {
             }
             DiskAccess::MayBlock => segment.look_up(self.shared.disk(), &self.shared.cache, look_up)?,
         };
+        let looked_up = segment.skip_damage(looked_up, from);
         segment.check_length(&*handle)?;
         let file = ReadOnlyFile { file: &*handle, path: &segment.path, access };
         let verify_gap = |gap: Range<Offset>| {

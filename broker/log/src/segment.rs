@@ -19,6 +19,7 @@ use odradek_disk::{Disk, DiskError, DiskFile, DiskOperation, OpenMode};
 use odradek_model::{Offset, Timestamp};
 use odradek_records::BatchHeader;
 use parking_lot::Mutex;
+use std::collections::BTreeMap;
 use std::io;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
@@ -71,6 +72,9 @@ pub(crate) struct Segment {
     hints: Mutex<[(Offset, u64); HINTS]>,
     /// The gap that a read has verified last.
     verified_gap: Mutex<Option<Range<Offset>>>,
+    /// The positions of the intact batches that no scan from an earlier position can reach, by their base offsets. A verification
+    /// finds them through the offset index, so there is at most one for each index entry. Empty in an intact segment.
+    resume_points: Mutex<BTreeMap<Offset, u64>>,
 }
 
 impl Segment {
@@ -94,6 +98,7 @@ impl Segment {
             first_timestamp: OnceLock::new(),
             hints: Mutex::new([(-1, 0); HINTS]),
             verified_gap: Mutex::new(None),
+            resume_points: Mutex::new(BTreeMap::new()),
         }
     }
 
@@ -300,6 +305,31 @@ impl Segment {
         }
         let LoadedSegment { file, indexes } = &*self.get_or_load(disk, cache)?;
         Ok((file.clone(), u64::from(look_up(indexes))))
+    }
+
+    /// The segment's file, and the position from which a scan finds the batch with `offset`.
+    pub(crate) fn look_up_before(
+        &self,
+        disk: &dyn Disk,
+        cache: &SegmentCache,
+        offset: Offset,
+    ) -> Result<(Arc<dyn DiskFile>, u64), ReadError> {
+        let (file, position) = self.look_up(disk, cache, |indexes| indexes.position_before(offset))?;
+        Ok((file, self.skip_damage(position, offset)))
+    }
+
+    /// Moves the start of a scan that needs only the records from `offset` on past the corrupt headers before that offset.
+    pub(crate) fn skip_damage(&self, position: u64, offset: Offset) -> u64 {
+        self.resume_points.lock().range(..=offset).next_back().map_or(position, |(_, resumed)| position.max(*resumed))
+    }
+
+    /// Records the base offsets and positions of the batches at which a verification has continued after corrupt headers.
+    pub(crate) fn add_resume_points(&self, points: &[(Offset, u64)]) {
+        if !points.is_empty() {
+            self.resume_points.lock().extend(points.iter().copied());
+            // A read may have derived a hint from one of those headers.
+            *self.hints.lock() = [(-1, 0); HINTS];
+        }
     }
 
     /// The transactions whose abort marker is in this segment.

@@ -85,8 +85,7 @@ impl LogReader {
             return Ok(position);
         }
         let mut order = self.shared.order(all, segment);
-        let (file, indexed) =
-            segment.look_up(self.shared.disk(), &self.shared.cache, |indexes| indexes.position_before(offset))?;
+        let (file, indexed) = segment.look_up_before(self.shared.disk(), &self.shared.cache, offset)?;
         let found = segment.find_batch(&*file, indexed, &mut order, None, |header| header.last_offset() >= offset)?;
         Ok(found.map_or(order.size, |(position, _)| position))
     }
@@ -126,8 +125,7 @@ impl LogReader {
         }
         for segment in segments_from(segments, from).iter().take_while(|segment| segment.base_offset < offset) {
             let mut order = self.shared.order(segments, segment);
-            let (file, position) =
-                segment.look_up(self.shared.disk(), cache, |indexes| indexes.position_before(from))?;
+            let (file, position) = segment.look_up_before(self.shared.disk(), cache, from)?;
             let mut scanner = BatchScanner::headers(&*file, position, order.size);
             replay.set_times(segment.last_append_ms(), now_ms);
             let mut scan = || {

@@ -68,8 +68,8 @@ impl LogReader {
             if segment.max_timestamp(disk, cache)? < timestamp {
                 continue;
             }
-            let (file, mut position) =
-                segment.look_up(disk, cache, |indexes| indexes.position_of_timestamp(timestamp))?;
+            let (file, indexed) = segment.look_up(disk, cache, |indexes| indexes.position_of_timestamp(timestamp))?;
+            let mut position = segment.skip_damage(indexed, start);
             segment.check_length(&*file)?;
             let mut order = self.shared.order(segments, segment);
             let wanted = |header: &BatchHeader| header.max_timestamp >= timestamp && header.last_offset() >= start;
@@ -149,7 +149,7 @@ impl LogReader {
         up_to: Offset,
     ) -> Result<Option<TimestampAndOffset>, ReadError> {
         let (disk, cache) = (self.shared.disk(), &*self.shared.cache);
-        let (file, first) = segment.look_up(disk, cache, |indexes| indexes.position_before(start))?;
+        let (file, first) = segment.look_up_before(disk, cache, start)?;
         segment.check_length(&*file)?;
         // No earlier batch has a larger timestamp than this one.
         let (_, indexed) = segment.look_up(disk, cache, |indexes| indexes.position_of_newest(up_to))?;

@@ -52,8 +52,7 @@ impl LogReader {
             for segment in &segments[first..] {
                 let Some(from) = counter.next_offset() else { break };
                 let mut order = self.shared.order(segments, segment);
-                let (file, position) =
-                    segment.look_up(self.shared.disk(), &self.shared.cache, |indexes| indexes.position_before(from))?;
+                let (file, position) = segment.look_up_before(self.shared.disk(), &self.shared.cache, from)?;
                 let mut scanner = BatchScanner::headers(&*file, position, order.size);
                 let mut scan = || {
                     while counter.next_offset().is_some()

@@ -227,6 +227,7 @@ impl SegmentVerification {
             epochs = self.batches.corrected_epochs();
             wrong_files.extend(epochs.as_ref().map(|_| dir.join(LEADER_EPOCH_CHECKPOINT)));
         }
+        self.segment.add_resume_points(self.batches.resume_points());
         self.shared.record_damage(&self.offsets, found, || self.check_current())?;
         if let Some(len) = accepted_len {
             self.segment.accept_length(len);

@@ -542,8 +542,7 @@ impl Log {
         let (from, known_from) = (replay.from, replay.known_from);
         let first = self.segments.partition_point(|segment| segment.base_offset <= from).saturating_sub(1);
         for (at, segment) in self.segments.iter().enumerate().skip(first) {
-            let (file, position) =
-                segment.look_up(&*self.disk, &self.cache, |indexes| indexes.position_before(from))?;
+            let (file, position) = segment.look_up_before(&*self.disk, &self.cache, from)?;
             let end_offset = self.segments.get(at + 1).map_or(self.end, |next| next.base_offset);
             let order = BatchOrder { next_offset: segment.base_offset, size: segment.size(), end_offset };
             let mut scanner = BatchScanner::headers(&*file, 0, order.size);

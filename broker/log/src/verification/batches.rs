@@ -3,8 +3,8 @@
 //! range extends.
 //!
 //! A damaged range ends where reads work again. If the header of the damaged batch is intact, reads can resume at the
-//! next batch. Otherwise the position of the next batch is unknown, so the range extends up to and including the batch
-//! that the next index entry points to.
+//! next batch. Otherwise the position of the next batch is unknown, so the range extends up to the next intact batch
+//! that an index entry points to. The segment remembers that position, so that reads start there.
 
 use crate::batch_order::{BatchOrder, offsets_error};
 use crate::damage::{CHECKED_FROM, DamageKind, LogDamage};
@@ -54,6 +54,8 @@ pub(super) struct BatchCheck {
     open: Option<OpenRange>,
     /// The last offset of the batch at `position`, if an index entry has led there.
     indexed_offset: Option<Offset>,
+    /// The base offsets and positions of the intact batches to which an index entry has led.
+    resume_points: Vec<(Offset, u64)>,
     ranges: Vec<(Range<Offset>, String)>,
     epochs: EpochCheck,
 }
@@ -77,6 +79,7 @@ impl BatchCheck {
             stored,
             open: None,
             indexed_offset: None,
+            resume_points: Vec::new(),
             ranges: Vec::new(),
             epochs: EpochCheck::new(epochs),
         }
@@ -84,6 +87,10 @@ impl BatchCheck {
 
     pub(super) fn stored_indexes(&self) -> Option<&SegmentIndexes> {
         self.stored.as_ref()
+    }
+
+    pub(super) fn resume_points(&self) -> &[(Offset, u64)] {
+        &self.resume_points
     }
 
     /// Whether a file of this length ends with an intact batch, once the scan is done.
@@ -142,8 +149,14 @@ impl BatchCheck {
     }
 
     fn accept(&mut self, header: &BatchHeader) {
-        let end = if self.indexed_offset.take().is_some() { header.next_offset() } else { header.base_offset };
+        let is_indexed = self.indexed_offset.take().is_some();
+        if is_indexed {
+            self.resume_points.push((header.base_offset, self.position));
+        }
         if let Some(OpenRange { start, reason, .. }) = self.open.take() {
+            // If no offset is left for the skipped bytes, an earlier batch is wrong despite its checksum. An empty range would
+            // start no repair.
+            let end = if is_indexed && header.base_offset == start { header.next_offset() } else { header.base_offset };
             self.add_range(start..end, reason);
         }
         self.epochs.add(header);

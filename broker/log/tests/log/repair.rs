@@ -123,7 +123,9 @@ fn two_replicas_with_damage_in_neighbouring_batches_repair_each_other() {
 
 #[test]
 fn a_compacted_log_keeps_its_intact_batches_after_a_corrupt_last_offset() {
-    let [(_, mut source), (disk, mut log)] = [1, 2].map(|seed| new_replica(seed, compacted()));
+    // The two batches after the first one have no index entry.
+    let settings = LogSettings { index_interval_bytes: 500, ..compacted() };
+    let [(_, mut source), (disk, mut log)] = [1, 2].map(|seed| new_replica(seed, settings.clone()));
     // The follower has fetched nothing after the batch that gets damaged.
     source.truncate_to(1, NOW_MS).expect("truncated");
     let before = content(&disk, &log);
@@ -432,6 +434,39 @@ fn compaction_goes_on_after_damage_was_given_up() {
     let mut log = restart(&disk, log, Outage::ProcessDeath);
     scrub(&mut log);
     assert!(!log.reader().is_damaged() && log.reader().read_verified(end, 700).is_ok());
+}
+
+#[test]
+fn the_intact_batch_at_the_index_entry_after_a_corrupt_header_is_not_lost() {
+    // The magic byte, the length and the last offset of the second batch. Each batch after the first has an index entry.
+    for (byte, mask) in [(16, 0xff), (11, 0x02), (26, 0x02)] {
+        let (disk, mut log) = new_log(compacted());
+        for _ in 0..20 {
+            log.append(batch(NOW_MS, &[7; 200]), 0, NOW_MS).expect("appended");
+        }
+        log.flush().expect("flushed");
+        let size = log.size_bytes() / 20;
+        disk.corrupt(&files(&disk, "log")[0], size + byte, mask);
+        let read = |log: &Log, from| log.reader().read(from, 1, Offset::MAX, true).ok().map(|slice| slice.next_offset);
+        // A read of the corrupt batch may leave a wrong hint.
+        assert_eq!(read(&log, 1).is_some(), byte != 16, "byte {byte}");
+        scrub(&mut log);
+        let damage = log.reader().damage();
+        let ranges: Vec<_> = damage.iter().map(|damage| (damage.offsets.start, damage.offsets.end)).collect();
+        assert_eq!(ranges, [(1, 2)], "byte {byte}");
+        assert_eq!(read(&log, 2), Some(3), "byte {byte}");
+        let located = log.reader().locate(2, size as usize, Offset::MAX, 1);
+        assert_eq!(located.map(|(_, next_offset)| next_offset), Some(3), "byte {byte}");
+
+        log.advance_log_start(2).expect("deleted");
+        let mut log = restart(&disk, log, Outage::ProcessDeath);
+        let reader = log.reader();
+        assert!(!reader.is_damaged() && read(&log, 2) == Some(3), "byte {byte}");
+        for found in [reader.offset_for_time(NOW_MS, Offset::MAX), reader.max_timestamp(Offset::MAX)] {
+            assert_eq!(found.expect("searched").map(|found| found.offset), Some(2), "byte {byte}");
+        }
+        clean(&mut log, NOW_MS).expect("there are dirty segments");
+    }
 }
 
 #[test]

@@ -26,8 +26,9 @@ const POLL_INTERVAL: Duration = Duration::from_millis(700);
 const ELECTION_PATIENCE: Duration = Duration::from_secs(25);
 /// A log that cannot be merged now may be copied once another replica has repaired itself.
 const MERGE_PATIENCE: Duration = Duration::from_secs(15);
-/// A damaged range includes the batch at the next index entry, and a marker before it.
-const RANGE_EXCESS: i64 = 4;
+/// A damaged range includes the intact batches before the next index entry. In the sweep, only the batches after a transaction
+/// marker have no entry: a repeated marker, and one batch of three records.
+const UNINDEXED_OFFSETS: i64 = 4;
 /// Each victim leaves the ISR for its repair, and once more if it then has to copy the whole log.
 const EPOCHS_PER_VICTIM: i32 = 2;
 /// A start of the brokers, or a session that expires on a busy machine, raises the leader epoch as well.
@@ -316,5 +317,6 @@ impl Trial<'_> {
 /// Whether no replica has an intact copy of the records from the first to the last of these offsets.
 fn are_lost(lost: &LostOffsets, topic: &str, offsets: Option<(i64, i64)>) -> bool {
     let Some((lost, (first, last))) = lost.get(topic).zip(offsets) else { return false };
-    (first..=last).all(|offset| lost.range(offset - RANGE_EXCESS..=offset).next().is_some())
+    let unindexed = if topic.starts_with("transactional") { UNINDEXED_OFFSETS } else { 0 };
+    (first..=last).all(|offset| lost.range(offset - unindexed..=offset).next().is_some())
 }
