@@ -19,7 +19,7 @@
 
 use crate::batch_order::BatchOrder;
 use crate::cleaner::output::{CleanedSegment, SegmentWriter};
-use crate::damage::DamageKind;
+use crate::damage::{DamageKind, has_all_records};
 use crate::epochs::LeaderEpochs;
 use crate::error::{LogError, ReadError};
 use crate::file_names::FileKind;
@@ -355,9 +355,11 @@ impl SegmentRepair {
             header.filter(|header| self.trusts_own(header)).map(|header| scanner.batch(&header)).transpose()
         });
         match batch {
-            Ok(Some(batch)) => self.append(&batch),
+            // With a corrupt length and a forged checksum, the bytes that follow would be a part of a record's value.
+            // The checksum comes first, because corrupt bytes may decompress to more than any real batch.
+            Ok(Some(batch)) if batch.verify().is_ok() && has_all_records(&batch) => self.append(&batch),
             Err(ScanError::Disk(error)) if error.is_lack_of_resources() => Err(error),
-            Ok(None) | Err(_) => Ok(false),
+            Ok(_) | Err(_) => Ok(false),
         }
     }
 

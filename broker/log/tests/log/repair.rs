@@ -403,6 +403,32 @@ fn a_destroyed_length_does_not_lead_to_the_batches_at_the_end_of_a_value() {
 }
 
 #[test]
+fn a_repair_does_not_copy_the_batches_in_a_value_after_a_forged_checksum() {
+    // The first record ends with a batch for offset 1, whose last byte is the record's last byte too.
+    let (inner_disk, inner) = idle_replica(1);
+    let inner = content(&inner_disk, &inner).0;
+    let forged = &inner[inner.len() / 5..2 * inner.len() / 5];
+    let [(_, source), (disk, mut log)] = [2, 3].map(|seed| {
+        let disk = new_disk(seed);
+        let mut log = open(&disk, options(small_settings(), false, 0, 0)).0;
+        for value in [&forged[..forged.len() - 1], &[1; 200][..], &[2; 200][..]] {
+            log.append(batch(NOW_MS, value), 0, NOW_MS).expect("appended");
+        }
+        log.flush().expect("flushed");
+        (disk, log)
+    });
+    let before = content(&disk, &log);
+    let end = Batch::parse(&before.0).expect("a batch").bytes.len() - forged.len();
+    let checksum = crc_fast::checksum(CrcAlgorithm::Crc32Iscsi, &before.0[21..end]) as u32;
+    let file = disk.open(&files(&disk, "log")[0], OpenMode::ReadWrite).expect("opened");
+    file.write_at(&((end - 12) as u32).to_be_bytes(), 8).expect("written");
+    file.write_at(&checksum.to_be_bytes(), 17).expect("written");
+    scrub(&mut log);
+    assert!(log.reader().is_damaged());
+    assert!(repair(&mut log, &source).expect("repaired") && content(&disk, &log) == before);
+}
+
+#[test]
 fn a_read_of_a_cut_file_continues_near_the_batches_that_were_verified_before() {
     let (disk, cut) = (new_disk(2), Path::new(DIR).join("00000000000000000000.log.cut"));
     let mut log = open(&disk, options(LogSettings::default(), false, 0, 0)).0;
