@@ -90,6 +90,6 @@ pub use partition::{
 };
 pub use planted::PlantedBug;
 pub use read_replica::{ReadReplica, preferred_read_replica};
-pub use refusals::{BatchSequence, EarlyRefusal, EarlyRefusals};
+pub use refusals::{BatchSequence, EarlyRefusal, EarlyRefusals, ProducerSoftware};
 pub use view::{Fetched, ListedOffset, Located, OffsetSpec, PartitionView, ReadOutcome, RemoteRange};
 pub use waits::{MAX_WAITS, WaitError, WaitToken, Waiting};

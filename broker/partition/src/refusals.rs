@@ -34,6 +34,20 @@ const MAX_PARTITION_REFUSALS: usize = 1_024;
 /// producers on the connection of the refused batch.
 const MAX_EARLY_REFUSALS: usize = 16_384;
 
+/// The software that a transactional producer has named (KIP-511). It decides which retries the leader asks for as a precaution.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum ProducerSoftware {
+    /// librdkafka repeats a batch byte for byte, but may give its sequence number to other records after an abort. It gets all
+    /// of these retries.
+    Librdkafka,
+    /// Any other name. Such a client retries only a batch that would open its transaction, or for which the log has no state.
+    Other,
+    /// A client without a name, such as KafkaJS, gets none of these retries. KafkaJS would repeat its whole request and choose
+    /// the partitions again, and so lose or repeat records. It needs no precaution, because it waits for each response of a broker
+    /// before it sends the next batch there.
+    Unnamed,
+}
+
 /// The position of a client's batch among those of its producer.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct BatchSequence {
@@ -309,14 +323,11 @@ impl Refusals {
 
     /// Checks a batch right before its append. `admitted` contains the next sequence number of each producer whose
     /// batches precede it in the same write.
-    ///
-    /// Only librdkafka has to retry within a transaction, or because a refusal may have been missed. KafkaJS would repeat its
-    /// whole request and choose the partitions again, and so lose records.
     pub(crate) fn admit(
         &mut self,
         batch: &ValidatedBatch,
         arrival: u64,
-        is_librdkafka: bool,
+        software: ProducerSoftware,
         log: &Log,
         admitted: &mut BTreeMap<ProducerId, i32>,
         now: MonotonicTime,
@@ -325,13 +336,18 @@ impl Refusals {
         let BatchSequence { producer, first, is_transactional } = sequence;
         // The log itself requires that such a transaction begins with 0.
         let has_own_epoch = is_transactional && batch.origin() == BatchOrigin::Client(TransactionVersion::V2);
-        let opens_transaction = || !log.has_open_transaction(producer) && !admitted.contains_key(&producer.id);
-        let may_reuse_sequences = is_transactional && !has_own_epoch && (is_librdkafka || opens_transaction());
+        let may_reuse_sequences = is_transactional
+            && !has_own_epoch
+            && match software {
+                ProducerSoftware::Librdkafka => true,
+                ProducerSoftware::Other => !log.has_open_transaction(producer) && !admitted.contains_key(&producer.id),
+                ProducerSoftware::Unnamed => false,
+            };
         let in_log = || log.next_sequence(producer).filter(|_| !log.may_follow_gap(batch));
         let next = admitted.get(&producer.id).copied().or_else(in_log);
         if may_reuse_sequences && let Some(next) = next {
             if !is_after(next, first) {
-                self.check_transactional_batch(sequence, next, arrival, is_librdkafka, now)?;
+                self.check_transactional_batch(sequence, next, arrival, software, now)?;
             } else if !log.is_exact_retry(batch) {
                 // The client may get an error for this batch, but the log would accept the one behind it.
                 self.remember(producer, Refusal::probe(sequence, now));
@@ -346,11 +362,11 @@ impl Refusals {
                 return Ok(());
             }
         } else {
-            self.check_batch_without_state(sequence, arrival, log, now)?;
+            self.check_batch_without_state(sequence, arrival, software, log, now)?;
         }
         // The batches behind it in this write skip nothing.
         admitted.insert(producer.id, increment_sequence(batch.header().last_sequence(), 1));
-        if may_reuse_sequences && is_librdkafka && self.missed_at.is_some() {
+        if may_reuse_sequences && software == ProducerSoftware::Librdkafka && self.missed_at.is_some() {
             self.tracked.entry(producer.id).or_insert(Refusal { since: arrival, ..Refusal::new(sequence, now) });
         }
         Ok(())
@@ -364,14 +380,15 @@ impl Refusals {
         batch: BatchSequence,
         next: i32,
         arrival: u64,
-        is_librdkafka: bool,
+        software: ProducerSoftware,
         now: MonotonicTime,
     ) -> Result<(), AppendError> {
         let BatchSequence { producer, first, .. } = batch;
         let (lowest, tracked) = (self.table.lowest.get(&producer).copied(), self.tracked.get(&producer.id).copied());
         let follows_refusal = lowest.is_some_and(|lowest| is_after(next, lowest.sequence));
-        let may_follow_refusal = tracked.map_or(self.missed_at.is_some(), |tracked| tracked.since > arrival);
-        if follows_refusal || (is_librdkafka && may_follow_refusal && first == next && first != 0) {
+        let may_follow_refusal = software == ProducerSoftware::Librdkafka
+            && tracked.map_or(self.missed_at.is_some(), |tracked| tracked.since > arrival);
+        if follows_refusal || (may_follow_refusal && first == next && first != 0) {
             let probe = Refusal::probe(BatchSequence { first: next, ..batch }, now);
             self.table.lowest.remove(&producer);
             self.remember(producer, probe);
@@ -391,13 +408,15 @@ impl Refusals {
         &mut self,
         batch: BatchSequence,
         arrival: u64,
+        software: ProducerSoftware,
         log: &Log,
         now: MonotonicTime,
     ) -> Result<(), AppendError> {
         let BatchSequence { producer, first, is_transactional } = batch;
         // The leadership may have moved away and back without this replica knowing it yet. A transaction would fail if
-        // its first batch had gone to the other leader, so it always pays the retry.
-        let needs_no_retry = first == 0 || (self.missed_at.is_none() && !is_transactional);
+        // its first batch had gone to the other leader, so it always pays the retry, unless its client is unnamed.
+        let needs_no_retry =
+            first == 0 || software == ProducerSoftware::Unnamed || (self.missed_at.is_none() && !is_transactional);
         let is_oldest = match self.table.lowest.get(&producer) {
             None => needs_no_retry,
             Some(lowest) if !is_after(first, lowest.sequence) => lowest.since <= arrival || needs_no_retry,

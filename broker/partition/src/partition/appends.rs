@@ -18,7 +18,7 @@ use super::{Acks, Partition, PartitionEffect, ProduceOutcome};
 use crate::Log;
 use crate::error::{AppendError, LeadershipError};
 use crate::planted::PlantedBug;
-use crate::refusals::{BatchSequence, EarlyRefusal};
+use crate::refusals::{BatchSequence, EarlyRefusal, ProducerSoftware};
 use crate::view::LastBatch;
 use crate::waits::WaitToken;
 
@@ -32,8 +32,8 @@ pub(super) struct QueuedBatch {
     now_ms: Timestamp,
     /// The result of `Refusals::arrival` when the batch arrived.
     arrival: u64,
-    /// Whether librdkafka has sent the batch in a transaction.
-    pub(super) is_librdkafka: bool,
+    /// The sender of a client's batch in a transaction. `Other` for all other batches.
+    pub(super) software: ProducerSoftware,
     /// The producer's lowest batch that was rejected between the arrival of this batch and its next queued batch.
     rejected_successor: Option<BatchSequence>,
 }
@@ -173,7 +173,7 @@ impl Partition {
             batch,
             now_ms,
             arrival,
-            is_librdkafka: false,
+            software: ProducerSoftware::Other,
             rejected_successor: None,
         };
         let mut accepted = self.check_append(acks, expected_epoch);
@@ -230,14 +230,8 @@ impl Partition {
         if has_transactions || !self.refusals.is_empty() {
             let mut admitted = BTreeMap::new();
             batches.retain(|queued| {
-                let admission = self.refusals.admit(
-                    &queued.batch,
-                    queued.arrival,
-                    queued.is_librdkafka,
-                    &log,
-                    &mut admitted,
-                    self.now,
-                );
+                let admission =
+                    self.refusals.admit(&queued.batch, queued.arrival, queued.software, &log, &mut admitted, self.now);
                 self.refusals.record(queued.rejected_successor, self.now);
                 match admission {
                     Ok(()) => true,
@@ -348,7 +342,7 @@ impl Partition {
             batch,
             now_ms,
             arrival,
-            is_librdkafka: false,
+            software: ProducerSoftware::Other,
             rejected_successor: None,
         });
         let job = self.next_write().expect("no append is in progress");

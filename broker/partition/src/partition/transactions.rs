@@ -20,6 +20,7 @@ use super::appends::QueuedBatch;
 use super::{Acks, AppendOutcome, Partition};
 use crate::error::{AppendError, TransactionRefusal};
 use crate::planted::PlantedBug;
+use crate::refusals::ProducerSoftware;
 use crate::waits::WaitToken;
 
 /// How often the coordinator is asked again for a coordinator's records. The marker of the previous transaction voids one
@@ -156,7 +157,7 @@ impl Transactions {
 impl Partition {
     /// As [`Self::enqueue`], for a client's batch in a transaction. Returns the verification for the coordinator if the batch
     /// has to wait for one that does not run yet. `token` gets its outcome from [`Self::complete_transaction_check`] if the
-    /// batch is refused. `is_librdkafka` says whether the client has named that library as its software.
+    /// batch is refused.
     ///
     /// # Errors
     /// Fails if this replica does not lead. With `acks=all`, also fails if the ISR is too small or too many requests
@@ -166,7 +167,7 @@ impl Partition {
         token: WaitToken,
         batch: ValidatedBatch,
         transactional_id: &Arc<str>,
-        is_librdkafka: bool,
+        software: ProducerSoftware,
         acks: Acks,
         now_ms: Timestamp,
     ) -> Result<Option<TransactionCheck>, AppendError> {
@@ -174,7 +175,7 @@ impl Partition {
         let producer = ProducerIdAndEpoch { id: header.producer_id, epoch: header.producer_epoch };
         let is_asked = self.transactions.asked.contains_key(&producer.id);
         let mut queued = self.new_queued(token, batch, acks, None, now_ms)?;
-        queued.is_librdkafka = is_librdkafka;
+        queued.software = software;
         if !is_asked && self.transactions.includes(producer) {
             self.queue.push(queued);
             return Ok(None);

@@ -9,8 +9,8 @@ use std::sync::Arc;
 use crate::harness::{NOW, Replicas, batch, plain};
 use odradek_model::{ProducerIdAndEpoch, TransactionVersion};
 use odradek_partition::{
-    Acks, AppendError, CheckVerdict, Isolation, Partition, PartitionEffect, ProduceOutcome, TransactionCheck,
-    TransactionRefusal, WaitToken, Waiting,
+    Acks, AppendError, CheckVerdict, Isolation, Partition, PartitionEffect, ProduceOutcome, ProducerSoftware,
+    TransactionCheck, TransactionRefusal, WaitToken, Waiting,
 };
 use odradek_records::{BatchBuilder, BatchOptions, TransactionMarker, ValidatedBatch};
 
@@ -35,7 +35,9 @@ fn leading() -> Replicas {
 
 fn send(partition: &mut Partition, token: u64, batch: ValidatedBatch) -> Option<TransactionCheck> {
     let id = Arc::from("id");
-    partition.enqueue_in_transaction(WaitToken(token), batch, &id, true, Acks::Leader, NOW).expect("accepted")
+    partition
+        .enqueue_in_transaction(WaitToken(token), batch, &id, ProducerSoftware::Librdkafka, Acks::Leader, NOW)
+        .expect("accepted")
 }
 
 /// Writes the queue. Returns the offset that each request got.

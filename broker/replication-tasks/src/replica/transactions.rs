@@ -7,7 +7,8 @@ use std::sync::Arc;
 
 use odradek_model::{ProducerIdAndEpoch, Timestamp, TransactionVersion};
 use odradek_partition::{
-    Acks, AppendError, AppendOutcome, CheckVerdict, CompletedCheck, HeldProducer, TransactionCheck, TransactionRefusal,
+    Acks, AppendError, AppendOutcome, CheckVerdict, CompletedCheck, HeldProducer, ProducerSoftware, TransactionCheck,
+    TransactionRefusal,
 };
 use odradek_records::ValidatedBatch;
 use tokio::sync::{mpsc, oneshot};
@@ -99,14 +100,13 @@ impl Replica {
         self: &Arc<Self>,
         batch: ValidatedBatch,
         transactional_id: &Arc<str>,
-        is_librdkafka: bool,
+        software: ProducerSoftware,
         acks: Acks,
         now_ms: Timestamp,
     ) -> Result<PendingAppend, AppendError> {
         let (sender, result) = oneshot::channel();
         let wait = self.insert_waiter(Waiter::Append(sender, None));
-        let enqueued =
-            self.lock().enqueue_in_transaction(wait.token, batch, transactional_id, is_librdkafka, acks, now_ms);
+        let enqueued = self.lock().enqueue_in_transaction(wait.token, batch, transactional_id, software, acks, now_ms);
         match enqueued? {
             Some(check) => self.ask(check, None),
             None => self.write_queued(),

@@ -11,7 +11,7 @@ use odradek_model::{ProducerId, ProducerIdAndEpoch, TopicId, TopicIdPartition};
 use odradek_net::direct_wake::wake_directly;
 use odradek_net::shared_limit::LimitPermit;
 use odradek_net::{CloseReason, ConnectionContext};
-use odradek_partition::{Acks, AppendError};
+use odradek_partition::{Acks, AppendError, ProducerSoftware};
 use odradek_records::ProduceError;
 use odradek_replication_tasks::{AppendFailure, DeferredWrite, PendingAppend, Replica};
 use odradek_security::acl::{Operation, ResourceType};
@@ -358,8 +358,7 @@ struct Appending {
     /// Size of the records.
     bytes: usize,
     version: i16,
-    /// Whether the client repeats a batch byte for byte, but may give its sequence number to other records after an abort.
-    retries_exactly: bool,
+    software: ProducerSoftware,
     producer_id: ProducerId,
     /// First sequence number of the batch.
     sequence: i32,
@@ -390,18 +389,14 @@ impl Appending {
     ) -> Result<Self, PartitionProduceResponse> {
         let ProducedBatch { replica, batch, bytes } = batch;
         let (producer_id, sequence) = (batch.header().producer_id, batch.header().base_sequence);
-        let retries_exactly = connection.is_librdkafka();
+        let software = producer_software(connection);
         let appended = match transactional_id.filter(|_| batch.header().is_transactional()) {
-            Some(id) => {
-                replica.append_in_transaction(batch, id, retries_exactly, acks, now_ms).map(|append| (append, None))
-            }
+            Some(id) => replica.append_in_transaction(batch, id, software, acks, now_ms).map(|append| (append, None)),
             None if defers => replica.append_deferred(batch, acks, now_ms).map(|(append, write)| (append, Some(write))),
             None => replica.append(batch, acks, now_ms).map(|append| (append, None)),
         };
         match appended {
-            Ok((append, write)) => {
-                Ok(Self { replica, bytes, version, retries_exactly, producer_id, sequence, append, write })
-            }
+            Ok((append, write)) => Ok(Self { replica, bytes, version, software, producer_id, sequence, append, write }),
             Err(error) => {
                 replica.metrics.failed_produce_requests.inc();
                 Err(append_failed(replica.index, version, &error.into()))
@@ -445,7 +440,7 @@ impl Appending {
     /// Rejects a duplicate that may contain other records than the batch in the log, which may be a delayed batch of an aborted
     /// transaction.
     fn check_duplicate(&self, appended: LogAppendInfo) -> Result<LogAppendInfo, AppendFailure> {
-        if appended.may_differ_from_original && self.retries_exactly {
+        if appended.may_differ_from_original && self.software == ProducerSoftware::Librdkafka {
             let reused = LogAppendError::SequenceReused { producer_id: self.producer_id, sequence: self.sequence };
             return Err(AppendError::Log(reused).into());
         }
@@ -472,6 +467,14 @@ impl Appending {
             log_start_offset: if *version >= 5 { appended.log_start_offset } else { -1 },
             ..PartitionProduceResponse::default()
         }
+    }
+}
+
+fn producer_software(connection: &ConnectionContext) -> ProducerSoftware {
+    match connection.client_software() {
+        _ if connection.is_librdkafka() => ProducerSoftware::Librdkafka,
+        ("", _) => ProducerSoftware::Unnamed,
+        _ => ProducerSoftware::Other,
     }
 }
 

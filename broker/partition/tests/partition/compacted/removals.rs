@@ -8,7 +8,9 @@ use std::sync::Arc;
 use odradek_disk::{Disk, Outage, SimulatedDisk};
 use odradek_log::{CleaningState, CleaningStep, CompactionSettings, Log, LogSettings};
 use odradek_model::{LeaderEpoch, ProducerIdAndEpoch, Timestamp, TransactionVersion};
-use odradek_partition::{Acks, AppendError, FollowerFetch, FollowerFetchOutcome, Followership, Leadership, WaitToken};
+use odradek_partition::{
+    Acks, AppendError, FollowerFetch, FollowerFetchOutcome, Followership, Leadership, ProducerSoftware, WaitToken,
+};
 use odradek_records::{BatchBuilder, BatchOptions, Batches, TransactionMarker};
 
 use crate::compacted::{OPTIONS, READ, run_cleaner};
@@ -175,7 +177,14 @@ fn an_abort_marker_stays_while_a_replica_with_the_open_transaction_is_away() {
         batch.append(NOW, Some(b"other"), Some(b"value"), &[]);
         let leader = replicas.on(0);
         let batch = batch.build_validated();
-        let check = leader.enqueue_in_transaction(WaitToken(1), batch, &Arc::from("id"), false, Acks::Leader, NOW);
+        let check = leader.enqueue_in_transaction(
+            WaitToken(1),
+            batch,
+            &Arc::from("id"),
+            ProducerSoftware::Other,
+            Acks::Leader,
+            NOW,
+        );
         if let Some(check) = check.expect("accepted") {
             assert!(leader.complete_transaction_check(&check, Ok(())).refused.is_empty());
         }

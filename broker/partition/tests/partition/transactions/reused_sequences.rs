@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use odradek_partition::{Acks, AppendError, BatchSequence, EarlyRefusals, Partition, WaitToken};
+use odradek_partition::{Acks, AppendError, BatchSequence, EarlyRefusals, Partition, ProducerSoftware, WaitToken};
 use odradek_records::{BatchBuilder, BatchOptions};
 
 use super::refusals::{flood, report_miss};
@@ -16,12 +16,12 @@ const RETRY: Result<i64, &str> = Err("retry");
 
 /// Writes librdkafka's batches together, each given by its sequence number and its values. Returns their offsets or errors.
 fn produce(partition: &mut Partition, batches: &[(i32, &[&str])]) -> Vec<Result<i64, &'static str>> {
-    produce_as(partition, true, batches)
+    produce_as(partition, ProducerSoftware::Librdkafka, batches)
 }
 
 fn produce_as(
     partition: &mut Partition,
-    is_librdkafka: bool,
+    software: ProducerSoftware,
     batches: &[(i32, &[&str])],
 ) -> Vec<Result<i64, &'static str>> {
     for (token, (sequence, values)) in (0..).zip(batches) {
@@ -30,7 +30,7 @@ fn produce_as(
             batch.append(NOW, None, Some(value.as_bytes()), &[]);
         }
         let (batch, id) = (batch.build_validated(), Arc::from("id"));
-        let check = partition.enqueue_in_transaction(WaitToken(token), batch, &id, is_librdkafka, Acks::Leader, NOW);
+        let check = partition.enqueue_in_transaction(WaitToken(token), batch, &id, software, Acks::Leader, NOW);
         if let Some(check) = check.expect("accepted") {
             assert!(partition.complete_transaction_check(&check, Ok(())).refused.is_empty());
         }
@@ -80,7 +80,10 @@ fn a_reused_sequence_number_that_arrives_before_the_leadership_is_not_overtaken(
     let mut replicas = after_an_abort();
     replicas.catch_up(1);
     let (batch, id) = (transactional(PRODUCER, 0), Arc::from("id"));
-    replicas.on(1).enqueue_in_transaction(WaitToken(0), batch, &id, true, Acks::Leader, NOW).expect_err("it follows");
+    replicas
+        .on(1)
+        .enqueue_in_transaction(WaitToken(0), batch, &id, ProducerSoftware::Librdkafka, Acks::Leader, NOW)
+        .expect_err("it follows");
     replicas.elect(1, 2, 2, &[1]);
     assert_eq!(produce(replicas.on(1), &[(1, &["b"])]), [RETRY]);
     assert_eq!(produce(replicas.on(1), &[(0, &["a"]), (1, &["b"])]), [REUSED, RETRY]);
@@ -156,14 +159,35 @@ fn other_clients_do_not_retry_because_of_a_new_leader_or_a_differently_encoded_r
     let mut replicas = after_an_abort();
     replicas.catch_up(1);
     replicas.elect(1, 2, 2, &[1]);
-    assert_eq!(produce_as(replicas.on(1), false, &[(1, &["b"])]), [Ok(2)]);
-    // The server acknowledges this duplicate, because KafkaJS gives each retry new timestamps.
-    assert_eq!(produce_as(replicas.on(1), false, &[(1, &["b again"])]), [DIFFERS]);
-    assert_eq!(produce_as(replicas.on(1), false, &[(2, &["c"])]), [Ok(3)]);
+    assert_eq!(produce_as(replicas.on(1), ProducerSoftware::Other, &[(1, &["b"])]), [Ok(2)]);
+    // The server acknowledges this duplicate, because a client may give each retry new timestamps.
+    assert_eq!(produce_as(replicas.on(1), ProducerSoftware::Other, &[(1, &["b again"])]), [DIFFERS]);
+    assert_eq!(produce_as(replicas.on(1), ProducerSoftware::Other, &[(2, &["c"])]), [Ok(3)]);
 }
 
 #[test]
-fn no_client_opens_a_transaction_behind_a_reused_sequence_number() {
+fn no_named_client_opens_a_transaction_behind_a_reused_sequence_number() {
     let batches: [(i32, &[&str]); 3] = [(0, &["a"]), (1, &["b"]), (2, &["c"])];
-    assert_eq!(produce_as(after_an_abort().on(0), false, &batches), [REUSED, RETRY, RETRY]);
+    assert_eq!(produce_as(after_an_abort().on(0), ProducerSoftware::Other, &batches), [REUSED, RETRY, RETRY]);
+}
+
+#[test]
+fn only_a_named_client_retries_because_of_a_rejected_batch_that_was_appended_later() {
+    for (software, expected) in [(ProducerSoftware::Other, RETRY), (ProducerSoftware::Unnamed, Ok(2))] {
+        let mut replicas = after_an_abort();
+        reject(&mut replicas, 0);
+        assert_eq!(produce_as(replicas.on(0), software, &[(1, &["b"])]), [expected], "{software:?}");
+    }
+}
+
+#[test]
+fn only_a_named_client_retries_because_its_producer_state_has_expired() {
+    for (software, expected) in [(ProducerSoftware::Other, RETRY), (ProducerSoftware::Unnamed, Ok(0))] {
+        assert_eq!(produce_as(leading().on(0), software, &[(7, &["a"])]), [expected], "{software:?}");
+    }
+}
+
+#[test]
+fn an_unnamed_client_cannot_reuse_a_sequence_number_either() {
+    assert_eq!(produce_as(after_an_abort().on(0), ProducerSoftware::Unnamed, &[(0, &["a"])]), [REUSED]);
 }

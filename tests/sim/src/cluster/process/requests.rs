@@ -108,6 +108,9 @@ impl Process {
         };
         if names_librdkafka(&self.host.profile, from, &request) {
             connection.context.set_client_software("librdkafka", "2");
+        } else if matches!(request, Request::Produce { .. }) {
+            // These producers have several batches in flight, so they need the retries that only named clients get.
+            connection.context.set_client_software("simulation", "1");
         }
         let in_flight = is_client.then(|| self.client_requests.token());
         let has_response = !matches!(request, Request::Produce { acks: Acks::None, .. });
