@@ -25,6 +25,11 @@ impl TransactionCoordinator {
                     return Err(TransactionError::ProducerFenced);
                 }
                 if metadata.state == TransactionState::Ongoing {
+                    // The transaction was opened with the present epoch, so its producer has received that epoch. An older
+                    // one comes from a fenced instance or a delayed request. Kafka aborts the transaction before it checks this.
+                    if request.current.is_some_and(|current| current.epoch < metadata.producer.epoch) {
+                        return Err(TransactionError::ProducerFenced);
+                    }
                     return Ok(Decision::ChangeFirst(self.fenced(metadata)));
                 }
                 self.initialized(metadata, request)?
