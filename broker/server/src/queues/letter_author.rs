@@ -20,29 +20,20 @@ fn decode(value: &str) -> Option<(Principal, IpAddr)> {
     Some((principal.parse().ok()?, host.parse().ok()?))
 }
 
-/// Fails if an author may use the dead letter topic `target`, but may not read the topic `source`. An author without access
-/// to either topic gains nothing from the letters, so the removal of an account does not stop the queues that it has set up.
-pub(super) fn check(
-    image: &Image,
-    settings: &BrokerSettings,
-    group: &str,
-    source: &str,
-    target: &str,
-) -> Result<(), String> {
+/// Fails if an author may not read the topic `source`. The author's permissions on the dead letter topic do not matter: it could
+/// give them up until the letters are written, or read the letters with another account.
+pub(super) fn check(image: &Image, settings: &BrokerSettings, group: &str, source: &str) -> Result<(), String> {
     let Some((own, authorizer)) = image.group_settings(group).zip(settings.authorizer()) else { return Ok(()) };
-    let is_safe = |author: &str| {
+    let may_read = |author: &str| {
         decode(author).is_some_and(|(principal, host)| {
-            let allows = |operation: Operation, name: &str| {
-                let action = Action { principal: &principal, host, operation, resource: ResourceType::Topic, name };
-                authorizer.allows(image.acls(), &action)
-            };
-            allows(Operation::Read, source) || !(allows(Operation::Read, target) || allows(Operation::Write, target))
+            let (operation, resource) = (Operation::Read, ResourceType::Topic);
+            authorizer.allows(image.acls(), &Action { principal: &principal, host, operation, resource, name: source })
         })
     };
     let mut authors = DEAD_LETTER_AUTHORS.into_iter().filter_map(|name| own.get(name));
-    let Some(author) = authors.find(|author| !is_safe(author.as_str())) else { return Ok(()) };
+    let Some(author) = authors.find(|author| !may_read(author.as_str())) else { return Ok(()) };
     Err(format!(
-        "the client {author:?} has set up the dead letters for {target}, but may not read topic {source}; allow that, or set \
+        "the client {author:?} has set up the group's dead letters, but may not read topic {source}; allow that, or set \
          {DEAD_LETTER_TOPIC} again with another account"
     ))
 }

@@ -302,15 +302,15 @@ async fn a_dead_letter_topic_that_was_set_while_a_topic_was_deleted_gets_no_unre
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_dead_letter_topic_that_was_set_before_a_subscription_gets_no_unreadable_job() {
-    for removes_bob in [false, true] {
+    for drops_access in [false, true] {
         let (cluster, key) = cluster(&[]).await;
         divert_dead_letters(&cluster).await;
         for name in DEAD_LETTER_AUTHORS {
             assert_eq!(set_as_bob(&cluster, name, "127.0.0.1 User:alice", false).await, 40);
         }
         assert_eq!(reset(&cluster, "alice", "open", 0).await, 0);
-        assert_letter_waits(&cluster, &key).await;
-        if removes_bob {
+        if drops_access {
+            // Bob could get his access back after the letter is written.
             let acl = Acl {
                 resource: ResourceType::Topic,
                 pattern: PatternType::Prefixed,
@@ -321,9 +321,9 @@ async fn a_dead_letter_topic_that_was_set_before_a_subscription_gets_no_unreadab
                 permission: Permission::Deny,
             };
             cluster.decide(&ControllerCommand::CreateAcls(CreateAcls { acls: vec![acl] }));
-        } else {
-            assert_eq!(alter_one(&cluster, set("g", DEAD_LETTER_TOPIC, "dlq.g")).await.0, 0);
         }
+        assert_letter_waits(&cluster, &key).await;
+        assert_eq!(alter_one(&cluster, set("g", DEAD_LETTER_TOPIC, "dlq.g")).await.0, 0);
         wait_until_async("the letter is written", || letters(&cluster) > 0).await;
         assert_eq!(set_as_bob(&cluster, DEAD_LETTER_TOPIC, "", false).await, 0);
         assert!(cluster.image().group_settings("g").is_none_or(|own| !own.contains_key(DEAD_LETTER_AUTHORS[0])));
