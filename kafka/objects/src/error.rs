@@ -57,7 +57,7 @@ pub enum StoreErrorKind {
 impl StoreErrorKind {
     /// A failure of this kind. The reason must not contain credentials.
     pub fn because(self, reason: impl Into<String>) -> StoreFailure {
-        StoreFailure { kind: self, reason: reason.into() }
+        StoreFailure { kind: self, reason: reason.into(), status: None }
     }
 }
 
@@ -69,6 +69,8 @@ pub struct StoreFailure {
     pub kind: StoreErrorKind,
     /// The explanation for people.
     pub reason: String,
+    /// The HTTP status, if the failure describes an error response of the store.
+    pub status: Option<u16>,
 }
 
 impl StoreFailure {

@@ -118,19 +118,15 @@ pub(crate) fn of_response(server: &str, status: StatusCode, body: &str, secrets:
         (501, _) => (InvalidConfig, "; the store does not implement this request"),
         _ => (Unavailable, ""),
     };
-    let mut parts = vec![format!("{server} {}", responded_with(status.as_u16()))];
+    let mut parts = vec![format!("{server} responded with status {}", status.as_u16())];
     parts.extend(code.into_iter().chain(message).map(|text| secrets.redact(&unescape(text))));
-    kind.because(format!("{}{advice}", parts.join(": ").trim_end_matches('.')))
-}
-
-fn responded_with(status: u16) -> String {
-    format!("responded with status {status}")
+    let reason = format!("{}{advice}", parts.join(": ").trim_end_matches('.'));
+    StoreFailure { kind, reason, status: Some(status.as_u16()) }
 }
 
 /// Whether a failure from [`of_response`] has a status with which servers reject an unknown header or operation.
 pub(crate) fn may_be_unsupported(failure: &StoreFailure) -> bool {
-    failure.kind == StoreErrorKind::InvalidConfig
-        && [400, 405, 501].into_iter().any(|status| failure.reason.contains(&responded_with(status)))
+    failure.kind == StoreErrorKind::InvalidConfig && matches!(failure.status, Some(400 | 405 | 501))
 }
 
 /// Finds the transport's failure within an error of `object_store`. The library's own errors get the kind `otherwise`.
@@ -164,5 +160,13 @@ mod tests {
             .unwrap();
         let text = "public one%2Btwo one+two ASIA0123456789012345 session/token three\nTime: now";
         assert_eq!(Secrets(Vec::new()).with_request(&request).redact(text), "public *** *** *** *** ***");
+    }
+
+    #[test]
+    fn only_the_status_of_a_response_suggests_an_unsupported_request() {
+        let body = "<Error><Message>the upstream server responded with status 400</Message></Error>";
+        let suggests = |status: StatusCode| may_be_unsupported(&of_response("s3", status, body, &Secrets(Vec::new())));
+        assert!(suggests(StatusCode::NOT_IMPLEMENTED));
+        assert!(!suggests(StatusCode::NOT_FOUND));
     }
 }
