@@ -98,7 +98,6 @@ fn every_planted_bug_about_failovers_is_found() {
     let bugs: &[(Planted, Expected)] = &[
         (Share(Leader::AnsweredBeforeStored), &[FinishedJobRedelivered]),
         (Share(Leader::LockExpiresWhileStoring), &[FinishedJobRedelivered, JobHasTwoOwners]),
-        (ShareState(State::OldLeaderWriteAccepted), &[JobHasTwoOwners, FinishedJobRedelivered]),
         (ShareState(State::AnsweredBeforeStored), &[FinishedJobRedelivered]),
     ];
     find_planted_bugs(Emphasis::Elections, |queue| QueueProfile { diverges: false, workers: 3, ..queue }, bugs);
@@ -113,6 +112,28 @@ fn every_planted_bug_about_failovers_is_found() {
     };
     let bug = (ShareState(State::UpdatesNotCumulative), &[FinishedJobRedelivered, WrongDeliveryCount] as Expected);
     find_planted_bugs(Emphasis::Restarts, with_many_ranges, &[bug]);
+}
+
+/// A deposed leader has to write after its successor has loaded the state. A broker whose metadata stalls does so, because it
+/// keeps serving its workers. Late messages and other faults are rare here, since they hold up the moves of leaders.
+#[test]
+#[ignore = "minutes: make sim-mistakes"]
+fn every_planted_bug_about_deposed_leaders_is_found() {
+    let bug = (ShareState(State::OldLeaderWriteAccepted), &[JobHasTwoOwners, FinishedJobRedelivered] as Expected);
+    let profile_of = |seed, bug, is_planted: bool| {
+        let profile = Profile::with_queue(seed, Emphasis::Elections);
+        Profile {
+            planted: is_planted.then_some(bug),
+            queue: profile.queue.map(|queue| QueueProfile { diverges: false, resets: false, workers: 3, ..queue }),
+            stalls_metadata: true,
+            delay: 5,
+            pause_ms: (5_000, 20_000),
+            deletes_records: false,
+            retention: false,
+            ..profile
+        }
+    };
+    crate::histories::find_planted_bugs([bug], profile_of, run);
 }
 
 #[test]
