@@ -52,6 +52,10 @@ impl Transfers {
             .set("transactional.id", format!("transfers-{writer}"))
             .set("transaction.timeout.ms", timeout_ms)
             .set("linger.ms", "0");
+        // librdkafka caches the group's coordinator, even after a Metadata response has omitted that broker. `send_offsets_to_transaction`
+        // then ignores its timeout, and waits until any connection opens or closes (librdkafka's issue 5511). So the producer connects
+        // to all brokers and renews idle connections: one closes, and librdkafka asks for the coordinator on another one.
+        configuration.set("enable.sparse.connections", "false").set("connections.max.idle.ms", "5000");
         if is_impatient {
             configuration.set("request.timeout.ms", "100").set("retry.backoff.ms", "600");
         }
