@@ -44,13 +44,13 @@ impl Transfers {
         topic: &str,
         partitions: u32,
         writer: i32,
-        timeout_ms: &str,
+        timeout_ms: u32,
         is_impatient: bool,
     ) -> Result<Self> {
         let mut configuration = native::configuration(bootstrap);
         configuration
             .set("transactional.id", format!("transfers-{writer}"))
-            .set("transaction.timeout.ms", timeout_ms)
+            .set("transaction.timeout.ms", timeout_ms.to_string())
             .set("linger.ms", "0");
         // librdkafka caches the group's coordinator, even after a Metadata response has omitted that broker. `send_offsets_to_transaction`
         // then ignores its timeout, and waits until any connection opens or closes (librdkafka's issue 5511). So the producer connects
@@ -58,6 +58,9 @@ impl Transfers {
         configuration.set("enable.sparse.connections", "false").set("connections.max.idle.ms", "5000");
         if is_impatient {
             configuration.set("request.timeout.ms", "100").set("retry.backoff.ms", "600");
+            // A batch that is in flight when an abort begins, and then fails, is neither sent again nor purged. The abort waits until it
+            // expires, by default as long as the transaction's timeout. The coordinator may then already have fenced the writer.
+            configuration.set("message.timeout.ms", (timeout_ms / 3).to_string());
         }
         let producer: ThreadedProducer<_> = configuration.create()?;
         let group = native::consumer(bootstrap, "transfers", &[])?;
@@ -177,7 +180,8 @@ fn main() -> Result<()> {
     let [bootstrap, topic, partitions, writer, timeout_ms] = arguments.as_slice() else {
         bail!("usage: odradek-transfers BOOTSTRAP TOPIC PARTITIONS WRITER TRANSACTION_TIMEOUT_MS [--impatient]");
     };
-    let transfers = Transfers::new(bootstrap, topic, partitions.parse()?, writer.parse()?, timeout_ms, is_impatient)?;
+    let transfers =
+        Transfers::new(bootstrap, topic, partitions.parse()?, writer.parse()?, timeout_ms.parse()?, is_impatient)?;
     let outcome = transfers.run();
     // The error is printed only after the clients are closed. If the process hangs, this line shows in which part.
     writeln!(std::io::stdout(), "closing the clients")?;
