@@ -4,8 +4,9 @@
 //! Transfers are numbered. Each writes two records: the key is the account, the value `WRITER NUMBER AMOUNT`. Its
 //! transaction also commits the next number as the offset of partition `WRITER` in the group `transfers`, where the next
 //! process with this transactional id continues. Prints `continuing at NUMBER` once it has fenced its predecessor, and
-//! `committed NUMBER` for each acknowledged commit.
-//! `tests/clients/go/transfers` does the same with franz-go.
+//! `committed NUMBER` for each acknowledged commit. `tests/clients/go/transfers` does the same with franz-go.
+//!
+//! This program also prints the time and the name of each step that can block, so its last line shows where it hangs.
 //!
 //! With `--impatient`, a transaction is aborted if its second record is not acknowledged soon. librdkafka then drops a batch that
 //! waits for its retry, and gives its sequence number to the next one.
@@ -17,7 +18,7 @@ use rdkafka::error::{KafkaError, KafkaResult, RDKafkaErrorCode};
 use rdkafka::producer::{BaseRecord, DefaultProducerContext, Producer, ThreadedProducer};
 use rdkafka::{Offset, TopicPartitionList};
 use std::io::Write;
-use std::time::{Duration, Instant};
+use std::time::{Duration, Instant, UNIX_EPOCH};
 
 /// Timeout of each step, which includes the restart of a killed broker and the end of a predecessor's transaction.
 const TIMEOUT: Duration = Duration::from_mins(2);
@@ -69,6 +70,7 @@ impl Transfers {
 
     /// The number of the next transfer.
     fn next(&self) -> Result<u32> {
+        announce("committed_offsets");
         let mut list = TopicPartitionList::new();
         list.add_partition(&self.topic, self.writer);
         let deadline = Instant::now() + TIMEOUT;
@@ -94,6 +96,11 @@ impl Transfers {
         self.producer.send(record).map_err(|(error, _)| error)
     }
 
+    fn flush(&self, timeout: Duration) -> KafkaResult<()> {
+        announce("flush");
+        self.producer.flush(timeout)
+    }
+
     /// Runs one transaction. Returns whether it was committed.
     fn transfer(&self, number: u32, is_aborted: bool) -> KafkaResult<bool> {
         // The accounts differ, and most pairs are in different partitions.
@@ -102,15 +109,16 @@ impl Transfers {
         // A second partition would first have to be added to the transaction, and that request would wait instead of the batch.
         let to = if self.is_impatient { (from + self.partitions) % ACCOUNTS } else { to };
         let amount = i64::from(number % 100 + 1);
+        announce("begin_transaction");
         self.producer.begin_transaction()?;
         self.send(number, from, -amount)?;
         if self.is_impatient {
-            self.producer.flush(TIMEOUT)?;
+            self.flush(TIMEOUT)?;
             // Most faults then begin between the two records.
             std::thread::sleep(PATIENCE);
         } else if is_aborted || number.is_multiple_of(2) {
             // The log has half a transfer now.
-            self.producer.flush(TIMEOUT)?;
+            self.flush(TIMEOUT)?;
         }
         if is_aborted {
             return Ok(false);
@@ -118,23 +126,24 @@ impl Transfers {
         if let Err(error) = self.send(number, to, amount) {
             // After the first record has failed, only a transactional call returns the reason.
             if error.rdkafka_error_code() == Some(RDKafkaErrorCode::State) {
+                announce("commit_transaction");
                 self.producer.commit_transaction(TIMEOUT)?;
             }
             return Err(error);
         }
         if self.is_impatient {
-            self.producer.flush(PATIENCE)?;
+            self.flush(PATIENCE)?;
         }
         let mut offsets = TopicPartitionList::new();
         offsets.add_partition_offset(&self.topic, self.writer, Offset::Offset(i64::from(number) + 1))?;
         let group = self.group.group_metadata().expect("the consumer has a group");
-        repeat(|| self.producer.send_offsets_to_transaction(&offsets, &group, TIMEOUT))?;
-        repeat(|| self.producer.commit_transaction(TIMEOUT))?;
+        repeat("send_offsets_to_transaction", || self.producer.send_offsets_to_transaction(&offsets, &group, TIMEOUT))?;
+        repeat("commit_transaction", || self.producer.commit_transaction(TIMEOUT))?;
         Ok(true)
     }
 
     fn run(&self) -> Result<()> {
-        repeat(|| self.producer.init_transactions(TIMEOUT)).context("init_transactions")?;
+        repeat("init_transactions", || self.producer.init_transactions(TIMEOUT)).context("init_transactions")?;
         let mut number = self.next()?;
         writeln!(std::io::stdout(), "continuing at {number}")?;
         for attempt in 1_u32.. {
@@ -154,17 +163,25 @@ impl Transfers {
                     std::thread::sleep(BACKOFF);
                 }
             }
-            repeat(|| self.producer.abort_transaction(TIMEOUT))
+            repeat("abort_transaction", || self.producer.abort_transaction(TIMEOUT))
                 .with_context(|| format!("aborting transfer {number}"))?;
         }
         Ok(())
     }
 }
 
+/// Prints the Unix time and the name of the step that begins.
+fn announce(step: &str) {
+    let now = UNIX_EPOCH.elapsed().unwrap_or_default();
+    // The lines that the test needs report a failed output.
+    let _ = writeln!(std::io::stdout(), "{:.3} {step}", now.as_secs_f64());
+}
+
 /// Repeats a step after an error that librdkafka calls retriable: its outcome is not known yet.
-fn repeat(mut step: impl FnMut() -> KafkaResult<()>) -> KafkaResult<()> {
+fn repeat(name: &str, mut step: impl FnMut() -> KafkaResult<()>) -> KafkaResult<()> {
     let deadline = Instant::now() + TIMEOUT;
     loop {
+        announce(name);
         match step() {
             Err(KafkaError::Transaction(error)) if error.is_retriable() && Instant::now() < deadline => {
                 std::thread::sleep(BACKOFF);
@@ -183,7 +200,7 @@ fn main() -> Result<()> {
     let transfers =
         Transfers::new(bootstrap, topic, partitions.parse()?, writer.parse()?, timeout_ms.parse()?, is_impatient)?;
     let outcome = transfers.run();
-    // The error is printed only after the clients are closed. If the process hangs, this line shows in which part.
-    writeln!(std::io::stdout(), "closing the clients")?;
+    // The error is printed only after the clients are closed.
+    announce("closing the clients");
     outcome
 }

@@ -115,7 +115,12 @@ impl<'a> Writers<'a> {
     /// Kills all writers. Those that were replaced must have exited by themselves.
     fn finish(&mut self) -> Result<()> {
         for replaced in &mut self.replaced {
-            let status = replaced.wait(TIMEOUT).context("a writer whose transactional id has a successor")?;
+            // If its successor is stuck too, the brokers are the likely cause.
+            let status = replaced.wait(TIMEOUT).with_context(|| {
+                let logs: Vec<String> = self.running.iter().map(Process::log_tail).collect();
+                let logs = logs.join("\n---\n");
+                format!("a writer whose transactional id has a successor; the current writers printed:\n{logs}")
+            })?;
             ensure!(!status.success(), "a writer ended without an error");
         }
         for writer in &mut self.running {
