@@ -29,7 +29,7 @@ pub(super) use self::committer::Committer;
 pub(super) use self::consumer::Consumer;
 pub(super) use self::deleter::Deleter;
 pub(super) use self::group_member::GroupMember;
-pub(super) use self::habits::{Habits, names_librdkafka};
+pub(super) use self::habits::{Habits, producer_software};
 pub(super) use self::offset_reader::{OffsetReader, group_of};
 pub(super) use self::producer::{Producer, ProducerKind};
 use self::queue::QueueClient;

@@ -38,7 +38,7 @@ use crate::cluster::message::{
 };
 use crate::cluster::observation::ProcessObservation;
 use crate::cluster::peer_frames::read_response;
-use crate::cluster::workload::{TRANSACTIONAL, names_librdkafka};
+use crate::cluster::workload::{TRANSACTIONAL, producer_software};
 use crate::network::Endpoint;
 
 pub(super) const CLIENT_LISTENER: &str = "PLAIN";
@@ -106,11 +106,8 @@ impl Process {
             host: Arc::clone(&self.host),
             broker: Arc::clone(&self.broker),
         };
-        if names_librdkafka(&self.host.profile, from, &request) {
-            connection.context.set_client_software("librdkafka", "2");
-        } else if matches!(request, Request::Produce { .. }) {
-            // These producers have several batches in flight, so they need the retries that only named clients get.
-            connection.context.set_client_software("simulation", "1");
+        if let Some((name, version)) = producer_software(&self.host.profile, from, &request) {
+            connection.context.set_client_software(name, version);
         }
         let in_flight = is_client.then(|| self.client_requests.token());
         let has_response = !matches!(request, Request::Produce { acks: Acks::None, .. });

@@ -60,10 +60,17 @@ impl Habits {
     }
 }
 
-/// Whether the sender of this request is a producer that names librdkafka as its software.
-pub(in crate::cluster) fn names_librdkafka(profile: &Profile, from: Endpoint, request: &Request) -> bool {
-    profile.names_librdkafka
-        && matches!((from, request), (Endpoint::Client(client), Request::Produce { .. }) if is_librdkafka(client))
+/// The name and the version of the sender's software, if the request is a Produce request. Every producer has a name, because it
+/// has several batches in flight, and so needs the retries that only named clients get.
+pub(in crate::cluster) fn producer_software(
+    profile: &Profile,
+    from: Endpoint,
+    request: &Request,
+) -> Option<(&'static str, &'static str)> {
+    let names_librdkafka =
+        profile.names_librdkafka && matches!(from, Endpoint::Client(client) if is_librdkafka(client));
+    let software = if names_librdkafka { ("librdkafka", "2") } else { ("simulation", "1") };
+    matches!(request, Request::Produce { .. }).then_some(software)
 }
 
 const fn is_librdkafka(client: usize) -> bool {
