@@ -18,6 +18,8 @@ use super::resources::{
 pub(super) const ROOT_PASSWORD: &str = "chosen-by-hand";
 /// The value of the setting of the topic and of the group [`MANUAL`].
 pub(super) const MANUAL_VALUE: &str = "59000";
+/// In a response to DescribeConfigs, the source of a value that was set on the topic itself.
+const DYNAMIC_TOPIC_CONFIG: i8 = 1;
 
 /// A topic, or a group with settings.
 #[derive(Default)]
@@ -27,6 +29,8 @@ pub(super) struct KafkaObject {
     pub(super) partitions: usize,
     /// The value of [`TOPIC_SETTING`] or [`GROUP_SETTING`].
     pub(super) setting: String,
+    /// The names of the settings that were set on a topic. Empty for a group.
+    pub(super) overrides: Vec<String>,
 }
 
 /// What the broker of a Cluster stores.
@@ -45,7 +49,7 @@ impl Inventory {
         for topic in client.metadata(None).await?.topics {
             let (id, partitions) = (TopicId(topic.topic_id).to_string(), topic.partitions.len());
             let name = topic.name.context("a topic without a name")?.to_string();
-            objects.insert((Kind::Topic, name), KafkaObject { id, partitions, setting: String::new() });
+            objects.insert((Kind::Topic, name), KafkaObject { id, partitions, ..KafkaObject::default() });
         }
         for group in client.groups_with_settings().await? {
             objects.insert((Kind::Group, group), KafkaObject::default());
@@ -56,6 +60,8 @@ impl Inventory {
                 Kind::Topic => client.topic_settings(&TopicName::new(name)?).await?,
                 _ => client.group_settings(name).await?,
             };
+            let overrides = configs.iter().filter(|config| config.config_source == DYNAMIC_TOPIC_CONFIG);
+            object.overrides = overrides.map(|config| config.name.to_string()).collect();
             let config = configs.into_iter().find(|config| [TOPIC_SETTING, GROUP_SETTING].contains(&&*config.name));
             object.setting = config.and_then(|config| config.value).unwrap_or_default().to_string();
         }

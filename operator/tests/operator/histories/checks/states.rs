@@ -77,6 +77,7 @@ fn true_states(now: &Snapshot, member: &Value) -> Vec<&'static str> {
     };
     let mut states = vec![applied];
     states.extend(limits::lacks_room(now, member).then_some("LimitExceeded"));
+    states.extend(would_remove_settings(now, member).then_some("SettingsNotListed"));
     states.extend(could_delete_records(now, member).then_some("WouldDeleteRecords"));
     if WORKING.contains(&applied) {
         // A history is shorter than the five minutes in which a new CA reaches the brokers.
@@ -86,6 +87,15 @@ fn true_states(now: &Snapshot, member: &Value) -> Vec<&'static str> {
     let is_held_up = now.namespaces.has(Feature::Listeners) && state(&resources.cluster) != "Ready";
     states.extend((has_password && is_held_up).then_some("WaitingForListener"));
     states
+}
+
+/// Whether this Topic has yet to adopt its topic, and lacks a setting that an earlier owner has left there.
+fn would_remove_settings(now: &Snapshot, member: &Value) -> bool {
+    let (kind, name) = subject(member);
+    now.kafka.get(kind, name).is_some_and(|topic| {
+        member["status"]["topicId"] != topic.id
+            && topic.overrides.iter().any(|setting| member["spec"]["config"][setting].is_null())
+    })
 }
 
 /// Whether this Topic is or was in a conflict, and its `retention.ms` is lower than the current value in Kafka. A restored
