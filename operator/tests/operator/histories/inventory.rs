@@ -9,6 +9,7 @@ use anyhow::{Context as _, Result, ensure};
 use odradek_client::{Client, ClientConfig, NewTopic};
 use odradek_harness::program;
 use odradek_model::{TopicId, TopicName};
+use odradek_wire::messages::ConfigSource;
 
 use super::features::Feature;
 use super::resources::{
@@ -18,8 +19,6 @@ use super::resources::{
 pub(super) const ROOT_PASSWORD: &str = "chosen-by-hand";
 /// The value of the setting of the topic and of the group [`MANUAL`].
 pub(super) const MANUAL_VALUE: &str = "59000";
-/// In a response to DescribeConfigs, the source of a value that was set on the topic itself.
-const DYNAMIC_TOPIC_CONFIG: i8 = 1;
 
 /// A topic, or a group with settings.
 #[derive(Default)]
@@ -60,7 +59,7 @@ impl Inventory {
                 Kind::Topic => client.topic_settings(&TopicName::new(name)?).await?,
                 _ => client.group_settings(name).await?,
             };
-            let overrides = configs.iter().filter(|config| config.config_source == DYNAMIC_TOPIC_CONFIG);
+            let overrides = configs.iter().filter(|config| config.config_source == i8::from(ConfigSource::Topic));
             object.overrides = overrides.map(|config| config.name.to_string()).collect();
             let config = configs.into_iter().find(|config| [TOPIC_SETTING, GROUP_SETTING].contains(&&*config.name));
             object.setting = config.and_then(|config| config.value).unwrap_or_default().to_string();
