@@ -208,8 +208,9 @@ impl LogLoader<'_> {
         // snapshots may also cover lost batches.
         let usable = bases[0]..=if closed.is_some() { Offset::MAX } else { check_from };
         // These are kept for now, in case recovery has to continue after a damaged segment.
-        let later_snapshots =
-            if self.has_all_writes(&files) { files.snapshots.split_off(&(check_from + 1)) } else { BTreeSet::new() };
+        let later_snapshots: BTreeSet<Offset> =
+            files.snapshots.range(check_from + 1..).copied().filter(|at| self.may_continue_at(&files, *at)).collect();
+        files.snapshots.retain(|at| !later_snapshots.contains(at));
         let mut state = self.load_state(usable, &mut files, &mut report)?;
         state.producers.set_times(files.modified.values().copied().max().unwrap_or(self.now_ms), self.now_ms);
         let replay_from = state.first_segment_to_replay(&bases).min(check_from);

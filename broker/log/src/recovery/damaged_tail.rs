@@ -24,6 +24,21 @@ impl LogLoader<'_> {
         writes_survived && !self.had_clean_shutdown && !files.was_truncating && !files.had_failed_sync
     }
 
+    /// Whether an invalid batch in the segment that ends at `next` is damage rather than an unfinished write, so that the producer
+    /// snapshot at `next` is still right.
+    ///
+    /// After a loss of power, this holds for an fsynced segment whose damage was known before. Its indexes may not have been
+    /// fsynced, so it also needs its seal, which would reveal a lost index of aborted transactions.
+    pub(super) fn may_continue_at(&self, files: &ListedFiles, next: Offset) -> bool {
+        let is_fsynced =
+            next <= self.recovery_point && !self.had_clean_shutdown && !files.was_truncating && !files.had_failed_sync;
+        let was_damaged = |(base, _): (&Offset, &u64)| {
+            files.stored.latest.get(base).is_some_and(|seal| seal.end_offset == next)
+                && files.damaged_before.iter().any(|offset| (*base..next).contains(offset))
+        };
+        self.has_all_writes(files) || (is_fsynced && files.sizes.range(..next).next_back().is_some_and(was_damaged))
+    }
+
     /// The segment after the damage at which `valid` ends, if recovery can continue there. That needs a producer snapshot,
     /// since the damaged batches cannot be replayed. Fsyncs the damaged segment, which counts as sealed from then on.
     pub(super) fn segment_after_damage(
@@ -32,7 +47,7 @@ impl LogLoader<'_> {
         valid: &ValidLog,
     ) -> Result<Option<Offset>, LogError> {
         let next = files.sizes.range(valid.active_base + 1..).next().map(|(next, _)| *next);
-        let Some(next) = next.filter(|_| self.has_all_writes(files)) else { return Ok(None) };
+        let Some(next) = next.filter(|next| self.may_continue_at(files, *next)) else { return Ok(None) };
         if read_producer_snapshot(self.disk, self.dir, next)?.is_none() {
             return Ok(None);
         }

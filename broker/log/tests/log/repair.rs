@@ -14,7 +14,9 @@ use odradek_model::{Offset, ProducerIdAndEpoch, TransactionVersion};
 use odradek_records::{Batch, BatchBuilder, BatchOptions, TransactionMarker};
 
 use crate::cleaner::passes::{clean, compacted, put};
-use crate::harness::{DIR, NOW_MS, batch, files, new_disk, new_log, open, open_numbered, options, small_settings};
+use crate::harness::{
+    DIR, NOW_MS, batch, files, new_disk, new_log, open, open_numbered, options, path, small_settings,
+};
 
 /// A flushed log of several segments and leader epochs. Its transactions span segments, and every second one is aborted.
 fn new_replica(seed: u64, settings: LogSettings) -> (SimulatedDisk, Log) {
@@ -460,6 +462,34 @@ fn compaction_goes_on_after_damage_was_given_up() {
     let mut log = restart(&disk, log, Outage::ProcessDeath);
     scrub(&mut log);
     assert!(!log.reader().is_damaged() && log.reader().read_verified(end, 700).is_ok());
+}
+
+#[test]
+fn a_loss_of_power_keeps_the_records_after_known_damage_in_a_sealed_segment() {
+    // The magic byte, the length, the base offset and the last offset of the first batch.
+    for (byte, is_given_up) in [16, 11, 6, 26].into_iter().flat_map(|byte| [(byte, false), (byte, true)]) {
+        let (disk, mut log) = new_replica(1, LogSettings { index_interval_bytes: 200, ..LogSettings::default() });
+        disk.corrupt(&files(&disk, "log")[0], byte, 0x40);
+        scrub(&mut log);
+        // The repair seals the segment, which then ends at the recovery point.
+        drop(log.start_repair(0, NOW_MS).expect("started"));
+        log.flush().expect("flushed");
+        let from = log.reader().damage()[0].offsets.end;
+        if is_given_up {
+            log.advance_log_start(from).expect("deleted");
+        }
+        // The kernel writes the seals back by itself.
+        disk.open(&path("segment-seals"), OpenMode::ReadWrite).and_then(|file| file.sync()).expect("synced");
+        let intact = |log: &Log| {
+            let reader = log.reader();
+            let aborted = reader.aborted_transactions(from, Offset::MAX).expect("readable");
+            (reader.read_verified(from, 1 << 20).expect("readable"), aborted, reader.is_damaged())
+        };
+        let before = intact(&log);
+        let log = restart(&disk, log, Outage::PowerLossOfAllUnsynced);
+        assert_eq!(log.log_end_offset(), 45, "byte {byte}");
+        assert!(intact(&log) == before, "byte {byte}");
+    }
 }
 
 #[test]
