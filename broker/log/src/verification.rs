@@ -50,6 +50,8 @@ pub struct VerifiedSegment {
     pub next_offset: Offset,
     /// The damaged ranges of the segment. The log has recorded them in place of those that it knew before.
     pub damage: Vec<LogDamage>,
+    /// Whether this is the active segment, and all its damage lies below the log start, where no repair seals it.
+    pub needs_sealing: bool,
     /// Indexes and other files that are missing or contradict intact batches. [`Log::rebuild_files`](crate::Log::rebuild_files)
     /// replaces them.
     pub wrong_files: Vec<PathBuf>,
@@ -238,10 +240,13 @@ impl SegmentVerification {
             // Nothing may be derived from an outdated segment, whose batches are valid.
             (wrong_files, indexes, epochs) = (Vec::new(), None, None);
         }
+        let is_active = self.segment.with_active(|_| ()).is_some();
+        let needs_sealing = is_active && damage.is_empty() && !self.shared.damage.within(&self.offsets).is_empty();
         Ok(VerificationStep::Done(Box::new(VerifiedSegment {
             bytes,
             next_offset: self.offsets.end,
             damage,
+            needs_sealing,
             wrong_files,
             segment: Arc::clone(&self.segment),
             generation: self.generation,

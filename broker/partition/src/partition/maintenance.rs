@@ -75,6 +75,15 @@ impl MaintenanceJob {
         self.log.seal_below(self.local_deletion_limit, now_ms)
     }
 
+    /// Rolls the active segment if it has records below the log start. Blocks.
+    ///
+    /// # Errors
+    /// Fails if the log is read-only, or on an I/O error.
+    #[cfg(not(test))]
+    pub fn seal_deleted(&mut self, now_ms: Timestamp) -> Result<(), LogError> {
+        self.log.seal_below(self.log.local_start().0, now_ms)
+    }
+
     /// Continues a deletion, unless the limit has fallen meanwhile, for example because tiered storage was switched off. Blocks.
     ///
     /// # Errors

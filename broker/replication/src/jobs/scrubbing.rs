@@ -167,8 +167,24 @@ fn try_verify<B: LocalReplicas>(
                     "cannot rebuild a damaged index; the next round of the scrubber retries"
                 );
             }
+            if verified.needs_sealing {
+                seal_damaged_segment(broker, replica);
+            }
             let progress = ScrubProgress::Segment(verified.next_offset);
             Ok(ScrubResult { bytes: verified.bytes, has_damage: !verified.damage.is_empty(), error: None, progress })
         }
+    }
+}
+
+/// A start after a crash cuts the last segment at its first invalid batch, even if only deleted records are damaged. Blocks.
+fn seal_damaged_segment<B: LocalReplicas>(broker: &mut B, replica: &Arc<B::Replica>) {
+    let now_ms = broker.now_ms();
+    match broker.change_log(replica, |job| job.seal_deleted(now_ms)) {
+        Some(Ok(())) => broker.flush_log(replica),
+        Some(Err(error)) => tracing::warn!(
+            topic = %replica.topic(), partition = replica.key().partition, %error,
+            "cannot seal a damaged segment; the next round of the scrubber retries"
+        ),
+        None => {}
     }
 }

@@ -357,6 +357,23 @@ fn damage_that_the_scrubber_finds_starts_a_repair_which_limits_fetching() {
 }
 
 #[test]
+fn the_scrubber_seals_an_active_segment_whose_deleted_records_are_damaged() {
+    let (mut broker, mut scrubber) = (TestBroker::plain(), LogScrubber::new(None, MonotonicTime(0)));
+    let replica = Arc::clone(&broker.replica);
+    let active_base = || replica.2.segment_spans().last().unwrap().base;
+    let base = active_base();
+    broker.borrow_log(&replica, |job| job.advance_log_start(base + 1)).unwrap().unwrap();
+    let segment = broker.disk.open(Path::new(&format!("/data/t-0/{base:020}.log")), OpenMode::ReadWrite).unwrap();
+    segment.write_at(&[0], 100).unwrap();
+
+    let position = ScrubPosition { key: replica.0, offset: 0 };
+    assert!(!scrubber.verify(&mut broker, position, u64::MAX).has_damage);
+    assert_eq!((active_base(), broker.take_steps()), (RECORDS, vec!["changed", "flush"]));
+    assert!(!scrubber.verify(&mut broker, position, u64::MAX).has_damage);
+    assert!(broker.take_steps().is_empty());
+}
+
+#[test]
 fn a_resumed_copy_ends_with_the_removal_of_its_old_directory() {
     let (mut broker, mut repairs) = (TestBroker::plain(), Repairs::default());
     let key = broker.replica.0;
