@@ -13,7 +13,7 @@ pub struct CleanableLog {
     pub clean_bytes: u64,
     /// Bytes of later segments that can be compacted.
     pub dirty_bytes: u64,
-    /// Whether a record has waited for longer than `max.compaction.lag.ms`.
+    /// Whether a record may have waited for longer than `max.compaction.lag.ms`.
     pub is_overdue: bool,
     /// Whether expired tombstones or markers wait for the end of a hold ([`Log::hold_removals`]).
     pub is_held: bool,
@@ -73,8 +73,9 @@ impl Log {
             }
             log.dirty_bytes += segment.size();
             if compaction.max_lag_ms < i64::MAX && !log.is_overdue {
-                let first = segment.first_timestamp(&*self.disk)?;
-                log.is_overdue = first > 0 && first < overdue_below;
+                // Damage below the log start may hide the first timestamp until a pass has dropped it.
+                log.is_overdue = !self.shared.damage.within(&(segment.base_offset..segment_end)).is_empty()
+                    || (1..overdue_below).contains(&segment.first_timestamp(&*self.disk)?);
             }
         }
         log.is_due = log.is_overdue || log.dirty_ratio() > compaction.min_dirty_ratio || self.removals.is_due();

@@ -7,8 +7,8 @@ use std::sync::Arc;
 use crc_fast::CrcAlgorithm;
 use odradek_disk::{Disk, OpenMode, Outage, SimulatedDisk, read_small_file};
 use odradek_log::{
-    AbortedTransaction, DamageKind, Log, LogError, LogSettings, ReadError, RewriteProgress, SegmentCache,
-    VerificationStep,
+    AbortedTransaction, CompactionSettings, DamageKind, Log, LogError, LogSettings, ReadError, RewriteProgress,
+    SegmentCache, VerificationStep,
 };
 use odradek_model::{Offset, ProducerIdAndEpoch, TransactionVersion};
 use odradek_records::{Batch, BatchBuilder, BatchOptions, TransactionMarker};
@@ -462,6 +462,20 @@ fn compaction_goes_on_after_damage_was_given_up() {
     let mut log = restart(&disk, log, Outage::ProcessDeath);
     scrub(&mut log);
     assert!(!log.reader().is_damaged() && log.reader().read_verified(end, 700).is_ok());
+}
+
+#[test]
+fn a_corrupt_first_header_that_was_given_up_makes_compaction_overdue() {
+    let compaction = CompactionSettings { min_dirty_ratio: 1.0, max_lag_ms: 60_000, ..CompactionSettings::default() };
+    let (disk, mut log) = new_replica(1, LogSettings { compaction: Some(compaction), ..small_settings() });
+    disk.corrupt(&files(&disk, "log")[0], 16, 0xff);
+    scrub(&mut log);
+    let end = log.reader().damage()[0].offsets.end;
+    assert_eq!(log.advance_log_start(end).expect("deleted").count, 0, "the damaged bytes are still there");
+    let is_due = |log: &Log| log.cleanable(NOW_MS, Offset::MAX).expect("readable").is_some_and(|log| log.is_due);
+    assert!(is_due(&log));
+    clean(&mut log, NOW_MS).expect("there are dirty segments");
+    assert!(!is_due(&log));
 }
 
 #[test]
