@@ -193,7 +193,14 @@ pub(crate) fn find_batch_end(
 /// Whether the batch ends with its last record. A producer can choose a value that gives a part of the batch the
 /// checksum of the whole.
 pub(crate) fn has_all_records(batch: &Batch<'_>) -> bool {
-    batch.records().is_ok_and(|records| records.iter().all(|record| record.is_ok()))
+    decompressed_size(batch).is_some()
+}
+
+/// The size of the decompressed records, if the batch [has all of them](has_all_records).
+pub(crate) fn decompressed_size(batch: &Batch<'_>) -> Option<usize> {
+    let records = batch.records().ok()?;
+    let is_complete = records.iter().all(|record| record.is_ok());
+    is_complete.then(|| records.size_bytes())
 }
 
 #[cfg(test)]

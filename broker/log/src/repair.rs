@@ -19,7 +19,7 @@
 
 use crate::batch_order::BatchOrder;
 use crate::cleaner::output::{CleanedSegment, SegmentWriter};
-use crate::damage::{DamageKind, has_all_records};
+use crate::damage::{DamageKind, decompressed_size};
 use crate::epochs::LeaderEpochs;
 use crate::error::{LogError, ReadError};
 use crate::file_names::FileKind;
@@ -40,6 +40,9 @@ use std::sync::Arc;
 
 /// Bytes that a step copies, if no batch is larger.
 const STEP_BYTES: u64 = 1 << 20;
+/// A step also ends once it has decompressed this much, since a mebibyte of batches can expand to tens of gibibytes. The broker
+/// reports other damaged replicas only between steps. Ordinary batches expand less than sixteenfold.
+const STEP_DECOMPRESSED_BYTES: usize = 16 << 20;
 /// Where the fields of a batch start that can be damaged independently: base offset, length, leader epoch with the magic
 /// byte, checksum, and the bytes that the checksum covers.
 const FIELD_STARTS: [usize; 5] = [0, 8, 12, 17, 21];
@@ -259,18 +262,19 @@ impl SegmentRepair {
         self.end_offset
     }
 
-    /// Copies about one mebibyte of the segment's own intact batches. Blocks.
+    /// Copies about one mebibyte of the segment's own intact batches, or less if they are highly compressed. Blocks.
     ///
     /// # Errors
     /// Fails if the new segment cannot be written, or memory is lacking. The repair must be dropped.
     pub fn run_step(&mut self) -> Result<RewriteProgress, LogError> {
         let (file, start) = (self.file.clone(), self.position);
         let mut scanner = file.as_ref().map(|(file, len)| BatchScanner::whole(&**file, start, *len));
+        let mut decompressed = 0;
         while !self.is_complete() {
-            if self.position - start >= STEP_BYTES {
+            if self.position - start >= STEP_BYTES || decompressed >= STEP_DECOMPRESSED_BYTES {
                 return Ok(RewriteProgress::Running);
             }
-            let is_copied = match scanner.as_mut().map(|scanner| self.copy_own_batch(scanner)) {
+            let is_copied = match scanner.as_mut().map(|scanner| self.copy_own_batch(scanner, &mut decompressed)) {
                 Some(copied) => copied?,
                 None => false,
             };
@@ -347,8 +351,9 @@ impl SegmentRepair {
         self.next_offset >= self.end_offset || (self.position >= self.own_len().max(1) && starts_segment)
     }
 
-    /// Returns false if the batch is damaged. An I/O error counts as damage, as for a bad sector.
-    fn copy_own_batch(&mut self, scanner: &mut BatchScanner<'_>) -> Result<bool, DiskError> {
+    /// Returns false if the batch is damaged. An I/O error counts as damage, as for a bad sector. Adds the size of the
+    /// batch's records to `decompressed`.
+    fn copy_own_batch(&mut self, scanner: &mut BatchScanner<'_>, decompressed: &mut usize) -> Result<bool, DiskError> {
         let order = BatchOrder { next_offset: self.next_offset, size: self.own_len(), end_offset: self.end_offset };
         scanner.seek(self.position);
         let batch = scanner.peek_in_order(&order).and_then(|header| {
@@ -357,7 +362,11 @@ impl SegmentRepair {
         match batch {
             // With a corrupt length and a forged checksum, the bytes that follow would be a part of a record's value.
             // The checksum comes first, because corrupt bytes may decompress to more than any real batch.
-            Ok(Some(batch)) if batch.verify().is_ok() && has_all_records(&batch) => self.append(&batch),
+            Ok(Some(batch)) if batch.verify().is_ok() => {
+                let Some(size) = decompressed_size(&batch) else { return Ok(false) };
+                *decompressed += size;
+                self.append(&batch)
+            }
             Err(ScanError::Disk(error)) if error.is_lack_of_resources() => Err(error),
             Ok(_) | Err(_) => Ok(false),
         }

@@ -11,7 +11,7 @@ use odradek_log::{
     SegmentCache, VerificationStep,
 };
 use odradek_model::{Offset, ProducerIdAndEpoch, TransactionVersion};
-use odradek_records::{Batch, BatchBuilder, BatchOptions, TransactionMarker};
+use odradek_records::{Batch, BatchBuilder, BatchOptions, Compression, TransactionMarker};
 
 use crate::cleaner::passes::{clean, compacted, put};
 use crate::harness::{
@@ -504,6 +504,22 @@ fn a_loss_of_power_keeps_the_records_after_known_damage_in_a_sealed_segment() {
         assert_eq!(log.log_end_offset(), 45, "byte {byte}");
         assert!(intact(&log) == before, "byte {byte}");
     }
+}
+
+#[test]
+fn a_step_of_a_repair_is_bounded_by_its_decompressed_bytes() {
+    let (disk, mut log) = new_log(LogSettings::default());
+    for _ in 0..24 {
+        let mut batch = BatchBuilder::new(BatchOptions { compression: Compression::Zstd, ..BatchOptions::default() });
+        batch.append(NOW_MS, None, Some(&vec![0; 1 << 20]), &[]);
+        log.append(batch.build_validated(), 0, NOW_MS).expect("appended");
+    }
+    log.flush().expect("flushed");
+    disk.corrupt(&files(&disk, "log")[0], log.size_bytes() - 1, 1);
+    scrub(&mut log);
+    let mut segment = log.start_repair(0, NOW_MS).expect("started").expect("damaged");
+    let steps = [(); 2].map(|()| segment.run_step().expect("copied"));
+    assert_eq!(steps, [RewriteProgress::Running, RewriteProgress::NeedsBatch(23)]);
 }
 
 #[test]
