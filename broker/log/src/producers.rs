@@ -251,7 +251,7 @@ impl ProducerStateManager {
                 last_offset: header.last_offset(),
                 offset_delta: header.last_offset_delta,
                 timestamp: header.max_timestamp,
-                crc: Some(header.crc),
+                checksum: entry::StoredChecksum::of(header),
             });
         }
         if header.is_transactional() && !state.has_open_transaction() {

@@ -42,6 +42,8 @@ pub struct LogAppendInfo {
     /// Whether this is a transactional duplicate whose checksum differs from the original's, or whose original's checksum is
     /// unknown. Some clients give a retry new timestamps, so only the caller can decide whether to acknowledge it.
     pub may_differ_from_original: bool,
+    /// Whether new timestamps do not explain that difference, so that the duplicate may contain other records.
+    pub may_have_other_records: bool,
     /// Log start offset.
     pub log_start_offset: Offset,
 }
@@ -159,12 +161,14 @@ impl Log {
         if !self.may_follow_gap(&batch)
             && let Some(duplicate) = self.producers.check(batch.origin(), batch.header(), self.planted)?
         {
+            let may_differ_from_original = batch.header().is_transactional() && !duplicate.is_repeated_by(&batch);
             return Ok(LogAppendInfo {
                 base_offset: duplicate.first_offset(),
                 last_offset: duplicate.last_offset,
                 log_append_time_ms: log_append_time.then_some(duplicate.timestamp),
                 duplicate: true,
-                may_differ_from_original: batch.header().is_transactional() && !duplicate.is_repeated_by(&batch),
+                may_differ_from_original,
+                may_have_other_records: may_differ_from_original && !duplicate.has_records_of(&batch),
                 log_start_offset: self.local_start().0,
             });
         }
@@ -193,6 +197,7 @@ impl Log {
             log_append_time_ms,
             duplicate: false,
             may_differ_from_original: false,
+            may_have_other_records: false,
             log_start_offset: self.local_start().0,
         })
     }

@@ -1,10 +1,14 @@
 // SPDX-License-Identifier: Apache-2.0
 //! What the log remembers of one producer (`ProducerStateEntry` in Kafka).
 
+use std::num::NonZeroU32;
 use std::sync::Arc;
 
+use crc_fast::{CrcAlgorithm, Digest};
 use odradek_model::{LeaderEpoch, NO_PRODUCER_EPOCH, NO_SEQUENCE, Offset, ProducerEpoch, Timestamp};
 use odradek_records::{BatchHeader, ValidatedBatch, increment_sequence};
+
+use crate::damage::CHECKED_FROM;
 
 /// Batches kept per producer: a client has at most 5 requests in flight.
 const BATCHES_KEPT: usize = 5;
@@ -25,13 +29,30 @@ pub(crate) struct BatchMetadata {
     pub(crate) last_offset: Offset,
     pub(crate) offset_delta: i32,
     pub(crate) timestamp: Timestamp,
-    /// The batch's checksum in the log. Snapshots do not store it.
-    pub(crate) crc: Option<u32>,
+    /// Snapshots do not store it.
+    pub(crate) checksum: Option<StoredChecksum>,
+}
+
+/// What a duplicate is compared with. Each producer has up to 20 of these, so an `Option` of it takes only 8 bytes.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct StoredChecksum {
+    /// The batch's checksum in the log.
+    crc: NonZeroU32,
+    /// How far the base timestamp lies before the maximum timestamp. After an overflow, only an exact retry matches.
+    timestamp_span_ms: i32,
+}
+
+impl StoredChecksum {
+    /// A checksum of 0 counts as unknown.
+    pub(crate) fn of(header: &BatchHeader) -> Option<Self> {
+        let timestamp_span_ms = header.max_timestamp.wrapping_sub(header.base_timestamp) as i32;
+        NonZeroU32::new(header.crc).map(|crc| Self { crc, timestamp_span_ms })
+    }
 }
 
 impl BatchMetadata {
     pub(crate) const NONE: Self =
-        Self { last_sequence: NO_SEQUENCE, last_offset: -1, offset_delta: 0, timestamp: -1, crc: None };
+        Self { last_sequence: NO_SEQUENCE, last_offset: -1, offset_delta: 0, timestamp: -1, checksum: None };
 
     pub(crate) fn first_offset(&self) -> Offset {
         self.last_offset - i64::from(self.offset_delta)
@@ -40,12 +61,29 @@ impl BatchMetadata {
     /// Whether a client's batch is known to repeat this one byte for byte. With `LogAppendTime`, the checksum in the log covers
     /// the leader's timestamp, so a retry has that checksum only after it has got the same timestamp.
     pub(crate) fn is_repeated_by(&self, batch: &ValidatedBatch) -> bool {
-        let with_append_time = || {
-            let mut stamped = batch.clone();
-            stamped.assign(0, 0, Some(self.timestamp));
-            stamped.header().crc
+        let Some(StoredChecksum { crc, .. }) = self.checksum else { return false };
+        crc.get() == batch.header().crc || crc.get() == self.header_with_append_time(batch).crc
+    }
+
+    /// Whether a client's batch is known to contain the same records as this one, even if all their timestamps have moved by the
+    /// same amount. The records store only their distance from the timestamps in the header.
+    pub(crate) fn has_records_of(&self, batch: &ValidatedBatch) -> bool {
+        let Some(StoredChecksum { crc, timestamp_span_ms }) = self.checksum else { return false };
+        let base_timestamp = self.timestamp.wrapping_sub(timestamp_span_ms.into());
+        let matches = |header: BatchHeader| {
+            let header = BatchHeader { base_timestamp, max_timestamp: self.timestamp, ..header };
+            let mut digest = Digest::new(CrcAlgorithm::Crc32Iscsi);
+            digest.update(&header.to_prefix()[CHECKED_FROM..]);
+            digest.update(batch.payload());
+            digest.finalize() as u32 == crc.get()
         };
-        self.crc.is_some_and(|crc| crc == batch.header().crc || crc == with_append_time())
+        matches(*batch.header()) || matches(self.header_with_append_time(batch))
+    }
+
+    fn header_with_append_time(&self, batch: &ValidatedBatch) -> BatchHeader {
+        let mut stamped = batch.clone();
+        stamped.assign(0, 0, Some(self.timestamp));
+        *stamped.header()
     }
 
     pub(super) fn first_sequence(&self) -> i32 {

@@ -83,7 +83,7 @@ impl ProducerStateManager {
                 last_offset: long(14),
                 offset_delta: int(22),
                 timestamp: long(26),
-                crc: None,
+                checksum: None,
             };
             // Kafka also stores batches of coordinators, which have no sequence numbers.
             if batch.last_offset >= 0 && batch.last_sequence != NO_SEQUENCE {

@@ -37,18 +37,21 @@ fn the_last_five_batches_are_duplicates_and_older_ones_out_of_order() {
 
 #[test]
 fn only_a_known_checksum_proves_that_a_duplicate_repeats_its_original() {
-    let with_value = |value: &[u8]| {
+    let build = |value: &[u8], timestamp| {
         let mut builder = BatchBuilder::new(BatchOptions::transactional(9, 0, 0));
-        builder.append(1000, None, Some(value), &[]);
+        builder.append(timestamp, None, Some(value), &[]);
+        builder.append(timestamp + 7, None, Some(value), &[]);
         builder.build_validated()
     };
-    let (retry, other) = (with_value(b"first"), with_value(b"other"));
+    let (retry, later, other) = (build(b"first", 1000), build(b"first", 1300), build(b"other", 1000));
     for log_append_time_ms in [None, Some(5000)] {
         let (mut producers, mut stored) = (ProducerStateManager::default(), retry.clone());
         stored.assign(40, 3, log_append_time_ms);
         producers.update(stored.header(), None, 5000);
         let original = check(&producers, retry.header()).expect("accepted").expect("a duplicate");
         assert!(original.is_repeated_by(&retry) && !original.is_repeated_by(&other), "{log_append_time_ms:?}");
+        assert!(!original.is_repeated_by(&later), "{log_append_time_ms:?}");
+        assert!(original.has_records_of(&later) && !original.has_records_of(&other), "{log_append_time_ms:?}");
         let reopened = ProducerStateManager::decode_snapshot(&producers.encode_snapshot()).expect("whole");
         let original = check(&reopened, other.header()).expect("accepted").expect("a duplicate");
         assert!(!original.is_repeated_by(&other), "{log_append_time_ms:?}");

@@ -121,6 +121,7 @@ impl MemoryLog {
                 log_append_time_ms: None,
                 duplicate: false,
                 may_differ_from_original: false,
+                may_have_other_records: false,
                 log_start_offset: 0,
             })
         };

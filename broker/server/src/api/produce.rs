@@ -437,10 +437,16 @@ impl Appending {
         timeout_at(deadline, wake_directly(self.append.result())).await.ok()
     }
 
-    /// Rejects a duplicate that may contain other records than the batch in the log, which may be a delayed batch of an aborted
-    /// transaction.
+    /// Rejects a duplicate that may contain other records than the batch in the log (docs/protocol/transactions.md, "Sequence
+    /// numbers that are used again").
     fn check_duplicate(&self, appended: LogAppendInfo) -> Result<LogAppendInfo, AppendFailure> {
-        if appended.may_differ_from_original && self.software == ProducerSoftware::Librdkafka {
+        let is_rejected = match self.software {
+            ProducerSoftware::Librdkafka => appended.may_differ_from_original,
+            // KafkaJS gives a retry new timestamps.
+            ProducerSoftware::Unnamed => appended.may_have_other_records,
+            ProducerSoftware::Other => false,
+        };
+        if is_rejected {
             let reused = LogAppendError::SequenceReused { producer_id: self.producer_id, sequence: self.sequence };
             return Err(AppendError::Log(reused).into());
         }

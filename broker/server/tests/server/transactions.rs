@@ -7,7 +7,7 @@ use std::sync::Arc;
 use odradek_harness::{TIMEOUT, wait_until_async};
 use odradek_metadata::{ControllerCommand, DeleteTopics, TopicReference};
 use odradek_model::{BrokerId, OFFSETS_TOPIC, TRANSACTIONS_TOPIC, TopicId};
-use odradek_records::BatchOptions;
+use odradek_records::{BatchBuilder, BatchOptions};
 use odradek_server::broker::Broker;
 use odradek_server::transactions::LateTransactions;
 use odradek_transactions::{InitProducerId, TransactionRequest, TransactionResponse};
@@ -152,6 +152,26 @@ async fn the_leader_aborts_a_late_transaction_that_no_coordinator_knows() {
     late.check(&broker.transactions).await;
     assert_eq!(replica.open_transaction_offset(), None);
     assert_eq!(replica.log_end(), 2, "with the marker");
+    cluster.stop().await;
+}
+
+/// KafkaJS names no software. It gives a retry new timestamps, and may fill it with other records.
+#[tokio::test(flavor = "multi_thread")]
+async fn an_unnamed_client_may_retry_with_new_timestamps_but_not_with_other_records() {
+    let cluster = with_producer().await;
+    let broker = cluster.broker(0);
+    let attempts = [
+        (0, b"first", ErrorCode::None),
+        (300, b"first", ErrorCode::None),
+        (600, b"other", ErrorCode::UnknownProducerId),
+    ];
+    for (delay_ms, value, expected) in attempts {
+        let mut batch = BatchBuilder::new(BatchOptions::transactional(PRODUCER, 0, 0));
+        batch.append(1_700_000_000_000 + delay_ms, None, Some(value), &[]);
+        let request = ProduceRequest { transactional_id: Some(ID.into()), ..produce_by_id(TOPIC.0, batch.build(), -1) };
+        assert_eq!(code(&later::<ProduceRequest>(&broker, &request, 13).await), expected.code(), "{delay_ms} ms later");
+    }
+    assert_eq!(broker.replicas.replica(KEY).unwrap().log_end(), 1);
     cluster.stop().await;
 }
 
