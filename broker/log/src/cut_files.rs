@@ -4,7 +4,7 @@
 //!
 //! If several replicas are damaged in different places, these files may contain the only intact copy of a batch.
 
-use crate::damage::{ChecksumMatch, MAGIC, MAGIC_AT, find_batch_end, has_all_records};
+use crate::damage::{ChecksumMatch, MAGIC, MAGIC_AT, MAX_BATCH_BYTES, find_batch_end, has_all_records};
 use crate::error::{AppendError, LogError};
 use crate::file_names::CUT_SUFFIX;
 use crate::log::Log;
@@ -14,11 +14,9 @@ use crate::reader::{LogReader, SharedState};
 use crate::scan::{BatchScanner, ScanError};
 use odradek_disk::{DiskError, DiskFile, OpenMode};
 use odradek_model::{LeaderEpoch, Offset, Timestamp};
-use odradek_records::{Batch, BatchHeader, Batches, HEADER_BYTES, LENGTH_PREFIX_BYTES, MAX_DECOMPRESSED_BYTES};
+use odradek_records::{Batch, BatchHeader, Batches, HEADER_BYTES, LENGTH_PREFIX_BYTES};
 use std::path::PathBuf;
 
-/// The search for the end of a damaged batch stops after this many bytes, the size of the largest request.
-const MAX_BATCH_BYTES: u64 = (HEADER_BYTES + MAX_DECOMPRESSED_BYTES) as u64;
 /// The length field of a batch without records.
 const MIN_BATCH_LENGTH: u32 = (HEADER_BYTES - LENGTH_PREFIX_BYTES) as u32;
 /// The least distance between the entries of [`SharedState::cut_index`].

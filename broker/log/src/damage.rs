@@ -9,7 +9,7 @@ use crate::recovery_report::LogRecoveryReport;
 use crc_fast::{CrcAlgorithm, Digest};
 use odradek_disk::{Disk, DiskError, DiskFile, OpenMode};
 use odradek_model::Offset;
-use odradek_records::{Batch, BatchHeader, HEADER_BYTES};
+use odradek_records::{Batch, BatchError, BatchHeader, HEADER_BYTES, MAX_DECOMPRESSED_BYTES};
 use std::fmt;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
@@ -19,6 +19,8 @@ pub(crate) const MARKER: &str = "damaged";
 
 /// Read size of the search for a later batch.
 const SEARCH_BYTES: usize = 1 << 20;
+/// The search for the end of a damaged batch stops after this many bytes, the size of the largest request.
+pub(crate) const MAX_BATCH_BYTES: u64 = (HEADER_BYTES + MAX_DECOMPRESSED_BYTES) as u64;
 /// Where the magic byte of a batch lies, between its length and its checksum.
 pub(crate) const MAGIC_AT: usize = 16;
 /// The magic byte of each stored batch.
@@ -193,14 +195,14 @@ pub(crate) fn find_batch_end(
 /// Whether the batch ends with its last record. A producer can choose a value that gives a part of the batch the
 /// checksum of the whole.
 pub(crate) fn has_all_records(batch: &Batch<'_>) -> bool {
-    decompressed_size(batch).is_some()
+    decompressed_size(batch).is_ok()
 }
 
-/// The size of the decompressed records, if the batch [has all of them](has_all_records).
-pub(crate) fn decompressed_size(batch: &Batch<'_>) -> Option<usize> {
-    let records = batch.records().ok()?;
-    let is_complete = records.iter().all(|record| record.is_ok());
-    is_complete.then(|| records.size_bytes())
+/// The size of the decompressed records. Fails unless the batch [has all of them](has_all_records).
+pub(crate) fn decompressed_size(batch: &Batch<'_>) -> Result<usize, BatchError> {
+    let records = batch.records()?;
+    records.iter().try_for_each(|record| record.map(drop))?;
+    Ok(records.size_bytes())
 }
 
 #[cfg(test)]

@@ -363,7 +363,7 @@ impl SegmentRepair {
             // With a corrupt length and a forged checksum, the bytes that follow would be a part of a record's value.
             // The checksum comes first, because corrupt bytes may decompress to more than any real batch.
             Ok(Some(batch)) if batch.verify().is_ok() => {
-                let Some(size) = decompressed_size(&batch) else { return Ok(false) };
+                let Ok(size) = decompressed_size(&batch) else { return Ok(false) };
                 *decompressed += size;
                 self.append(&batch)
             }

@@ -10,7 +10,7 @@
 //! - A record must have its declared length in compressed batches too.
 //! - If a client sets the timestamp type to LogAppendTime in a CreateTime topic, the records' own timestamps are
 //!   validated, which consumers will see. Kafka validates the maximum timestamp in the header.
-//! - The decompressed size is limited.
+//! - The decompressed size is limited, and no padding may follow the compressed data.
 //!
 //! As in Kafka, a wrong maximum timestamp in the header is corrected and the checksum is recomputed. A batch is
 //! recompressed if its codec differs from `compression.type`, but not if only the compression level differs. Must not

@@ -1,17 +1,20 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Verifies the checksums, offsets and leader epochs of the batches in a segment, and determines how far each damaged
-//! range extends.
+//! Verifies the checksums, records, offsets and leader epochs of the batches in a segment, and determines how far each
+//! damaged range extends.
 //!
 //! A damaged range ends where reads work again. If the header of the damaged batch is intact, reads can resume at the
 //! next batch. Otherwise the position of the next batch is unknown, so the range extends up to the next intact batch
 //! that an index entry points to. The segment remembers that position, so that reads start there.
 
 use crate::batch_order::{BatchOrder, offsets_error};
-use crate::damage::{CHECKED_FROM, DamageKind, LogDamage};
+use crate::damage::{
+    CHECKED_FROM, ChecksumMatch, DamageKind, LogDamage, MAX_BATCH_BYTES, decompressed_size, find_batch_end,
+};
 use crate::epochs::{EpochEntry, LeaderEpochs};
 use crate::error::is_unreadable;
 use crate::file_names::LEADER_EPOCH_CHECKPOINT;
 use crate::index::SegmentIndexes;
+use crate::planted::Planted;
 use crate::scan::{BatchScanner, ScanBuffer, ScanError};
 use crc_fast::{CrcAlgorithm, Digest};
 use odradek_disk::{DiskError, DiskFile};
@@ -24,6 +27,9 @@ use std::path::Path;
 const PIECE_BYTES: usize = 1 << 20;
 /// Further damage of a segment extends its last range, which bounds the memory for the ranges and the lines in the log.
 const MAX_RANGES: usize = 16;
+/// A batch counts with at least this fraction of its decompressed size, so that the scrubber's rate also limits the decompression.
+/// Ordinary records shrink by less, and count with their stored size.
+const MAX_UNCOUNTED_COMPRESSION: usize = 16;
 
 /// Receives the stored indexes, and each intact batch with its control record and position.
 pub(super) type OnBatch<'a> = dyn FnMut(Option<&SegmentIndexes>, &BatchHeader, Option<ControlRecord>, u64) + 'a;
@@ -118,13 +124,13 @@ impl BatchCheck {
             scanner.seek(position);
             let (header, error) = match self.read_header(&mut scanner) {
                 Ok(header) => match verify(file, &mut scanner, &header) {
-                    Ok(control) => {
+                    Ok((control, decoded_bytes)) => {
                         self.accept(&header);
                         on_batch(self.stored.as_ref(), &header, control, position);
-                        bytes += header.size_bytes() as u64;
+                        bytes += header.size_bytes().max(decoded_bytes / MAX_UNCOUNTED_COMPRESSION) as u64;
                         continue;
                     }
-                    Err(error) => (Some(header), error),
+                    Err(error) => (self.is_length_trusted(file, header, &error)?.then_some(header), error),
                 },
                 Err(error) => (None, error),
             };
@@ -148,6 +154,27 @@ impl BatchCheck {
         if is_placed { Ok(header) } else { Err(offsets_error(&header).into()) }
     }
 
+    /// Whether the length of the damaged batch at the current position leads to its successor. A corrupt length may lead to
+    /// batches in a record's value instead.
+    fn is_length_trusted(
+        &self,
+        file: &dyn DiskFile,
+        header: BatchHeader,
+        error: &ScanError,
+    ) -> Result<bool, DiskError> {
+        match error {
+            ScanError::Batch(BatchError::Checksum { .. }) => {}
+            ScanError::Batch(_) => return Ok(false),
+            ScanError::Disk(_) => return Ok(true),
+        }
+        let entry = self.stored.as_ref().and_then(|stored| stored.entry_after(self.position));
+        let end = entry.map_or(self.order.size, |(_, position)| position).min(self.position + MAX_BATCH_BYTES);
+        match find_batch_end(file, header, self.position..end, Planted::default()) {
+            Err(error) if is_unreadable(&error) => Ok(true),
+            found => Ok(matches!(found?, ChecksumMatch::Nowhere)),
+        }
+    }
+
     fn accept(&mut self, header: &BatchHeader) {
         let is_indexed = self.indexed_offset.take().is_some();
         if is_indexed {
@@ -165,7 +192,7 @@ impl BatchCheck {
         self.intact_end = self.position;
     }
 
-    /// Continues after a damaged batch. `header` is `None` if it contradicts its neighbours or cannot be read.
+    /// Continues after a damaged batch. `header` is `None` if it is known to be corrupt or cannot be read.
     fn reject(&mut self, header: Option<&BatchHeader>, reason: String) {
         if self.is_partial {
             (self.position, self.is_partial, self.order.next_offset) = (0, false, self.base_offset);
@@ -222,28 +249,31 @@ impl BatchCheck {
     }
 }
 
-/// Verifies the checksum of the scanner's next batch, and returns its control record.
+/// Verifies the scanner's next batch, and returns its control record and the decompressed size of its records. Only the records
+/// confirm the length, because a producer can choose a value with which the checksum is also valid for another length.
 fn verify(
     file: &dyn DiskFile,
     scanner: &mut BatchScanner<'_>,
     header: &BatchHeader,
-) -> Result<Option<ControlRecord>, ScanError> {
+) -> Result<(Option<ControlRecord>, usize), ScanError> {
     if header.size_bytes() <= PIECE_BYTES {
         scanner.batch(header)?.verify()?;
-        return scanner.control(header);
+    } else {
+        verify_in_pieces(file, scanner.position(), header)?;
     }
+    let decoded_bytes = decompressed_size(&scanner.batch(header)?)?;
+    Ok((scanner.control(header)?, decoded_bytes))
+}
+
+fn verify_in_pieces(file: &dyn DiskFile, position: u64, header: &BatchHeader) -> Result<(), ScanError> {
     let (mut digest, mut piece) = (Digest::new(CrcAlgorithm::Crc32Iscsi), Vec::new());
     for at in (CHECKED_FROM..header.size_bytes()).step_by(PIECE_BYTES) {
         piece.clear();
-        file.read_without_caching(
-            &mut piece,
-            PIECE_BYTES.min(header.size_bytes() - at),
-            scanner.position() + at as u64,
-        )?;
+        file.read_without_caching(&mut piece, PIECE_BYTES.min(header.size_bytes() - at), position + at as u64)?;
         digest.update(&piece);
     }
     let computed = digest.finalize() as u32;
-    if computed == header.crc { Ok(None) } else { Err(BatchError::Checksum { stored: header.crc, computed }.into()) }
+    if computed == header.crc { Ok(()) } else { Err(BatchError::Checksum { stored: header.crc, computed }.into()) }
 }
 
 /// Compares the leader epochs of batches with the log's list. No checksum covers either, so the majority decides: a single

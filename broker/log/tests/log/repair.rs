@@ -431,6 +431,48 @@ fn a_repair_does_not_copy_the_batches_in_a_value_after_a_forged_checksum() {
 }
 
 #[test]
+fn a_verification_finds_batches_in_a_value_even_if_they_fit_between_their_neighbours() {
+    // The value at offset 2 ends with a batch for the offsets 1 and 2. The corrupt length of the first batch leads there.
+    let mut inner = BatchBuilder::new(BatchOptions::default());
+    inner.append(NOW_MS, None, Some(b"forged"), &[]).append(NOW_MS, None, Some(b"forged"), &[]);
+    let mut inner = inner.build_validated();
+    inner.assign(1, 0, None);
+    let inner = inner.to_vec();
+    for (compression, is_checksum_forged) in
+        Compression::ALL.into_iter().flat_map(|codec| [(codec, false), (codec, true)])
+    {
+        let [(_, source), (disk, mut log)] = [2, 3].map(|seed| {
+            let disk = new_disk(seed);
+            let mut log = open(&disk, options(LogSettings::default(), false, 0, 0)).0;
+            let mut first = BatchBuilder::new(BatchOptions { compression, ..BatchOptions::default() });
+            first.append(NOW_MS, None, Some(b"first"), &[]);
+            log.append(first.build_validated(), 0, NOW_MS).expect("appended");
+            for value in [b"real", &inner[..inner.len() - 1], b"last"] {
+                log.append(batch(NOW_MS, value), 0, NOW_MS).expect("appended");
+            }
+            log.flush().expect("flushed");
+            (disk, log)
+        });
+        let (before, case) = (content(&disk, &log), format!("{compression:?}, forged checksum: {is_checksum_forged}"));
+        let end = before.0.windows(inner.len()).position(|bytes| bytes == inner).expect("the value is stored");
+        let file = disk.open(&files(&disk, "log")[0], OpenMode::ReadWrite).expect("opened");
+        file.write_at(&((end - 12) as u32).to_be_bytes(), 8).expect("written");
+        if is_checksum_forged {
+            let checksum = crc_fast::checksum(CrcAlgorithm::Crc32Iscsi, &before.0[21..end]) as u32;
+            file.write_at(&checksum.to_be_bytes(), 17).expect("written");
+        }
+        let unverified = log.reader().read(1, 1, Offset::MAX, true).expect("the headers are consistent");
+        assert!(unverified.bytes == inner, "{case}");
+        scrub(&mut log);
+        for offset in 0..3 {
+            let read = log.reader().read(offset, 1, Offset::MAX, true);
+            assert!(matches!(read, Err(ReadError::Damaged(_))), "{case}, offset {offset}: {read:?}");
+        }
+        assert!(repair(&mut log, &source).expect("repaired") && content(&disk, &log) == before, "{case}");
+    }
+}
+
+#[test]
 fn a_read_of_a_cut_file_continues_near_the_batches_that_were_verified_before() {
     let (disk, cut) = (new_disk(2), Path::new(DIR).join("00000000000000000000.log.cut"));
     let mut log = open(&disk, options(LogSettings::default(), false, 0, 0)).0;

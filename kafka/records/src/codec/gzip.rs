@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The gzip codec. The input consists of one or more gzip members. Like Java's reader, this one ignores trailing bytes
-//! that do not start another member.
+//! The gzip codec. The input consists of one or more gzip members. Unlike Java's reader, this one rejects trailing bytes,
+//! so that the records confirm the length of their batch (docs/protocol/log.md, "Batches inside a value").
 //!
 //! The module parses the header and the trailer of each member itself (RFC 1952), because flate2 in its gzip mode
 //! allocates and clears a new context at each reset.
@@ -104,7 +104,7 @@ impl<'s, 'i> Gzip<'s, 'i> {
         if checksum != self.checksum.sum() || size != self.context.total_out() as u32 {
             return Err(corrupt("wrong checksum or size"));
         }
-        self.ended = !self.input.starts_with(&MEMBER_MAGIC);
+        self.ended = self.input.is_empty();
         if self.ended { Ok(()) } else { self.start_member() }
     }
 

@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 //! LZ4 frames, with the restrictions of Kafka's `Lz4BlockInputStream`: blocks must be independent; block checksums
-//! are verified if present; content size, content checksum and anything after the end mark are ignored.
+//! are verified if present; content size and content checksum are ignored. Unlike Kafka's reader, this one rejects bytes
+//! after the frame, so that the records confirm the length of their batch (docs/protocol/log.md, "Batches inside a value").
 
 use std::io::Write;
 
@@ -17,6 +18,7 @@ const FLAG_VERSION_1: u8 = 0x40;
 const FLAG_INDEPENDENT: u8 = 0x20;
 const FLAG_BLOCK_CHECKSUM: u8 = 0x10;
 const FLAG_CONTENT_SIZE: u8 = 0x08;
+const FLAG_CONTENT_CHECKSUM: u8 = 0x04;
 const FLAG_RESERVED: u8 = 0x02;
 const FLAG_DICTIONARY: u8 = 0x01;
 
@@ -26,6 +28,8 @@ const MAX_RATIO: usize = 255;
 pub(super) struct Lz4<'i> {
     input: &'i [u8],
     block_checksums: bool,
+    /// Size of the content checksum after the end mark; 0 if there is none.
+    trailer_bytes: usize,
     block_bytes_max: usize,
     ended: bool,
 }
@@ -74,13 +78,23 @@ impl<'i> Lz4<'i> {
         if checksum != (XxHash32::oneshot(0, hashed) >> 8) as u8 {
             return Err(corrupt("wrong frame header checksum"));
         }
-        Ok(Self { input, block_checksums: flags & FLAG_BLOCK_CHECKSUM != 0, block_bytes_max, ended: false })
+        let trailer_bytes = if flags & FLAG_CONTENT_CHECKSUM == 0 { 0 } else { size_of::<u32>() };
+        Ok(Self {
+            input,
+            block_checksums: flags & FLAG_BLOCK_CHECKSUM != 0,
+            trailer_bytes,
+            block_bytes_max,
+            ended: false,
+        })
     }
 
     pub(super) fn fill(&mut self, buffer: &mut OutputBuffer) -> Result<bool, DecompressError> {
         while !self.ended {
             let head = take_u32(&mut self.input)?;
             if head == 0 {
+                if self.input.len() != self.trailer_bytes {
+                    return Err(corrupt("the data does not end with the frame"));
+                }
                 self.ended = true;
                 break;
             }

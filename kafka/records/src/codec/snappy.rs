@@ -1,6 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 //! Snappy in Xerial framing, as written by Kafka's Java client: a header, then blocks with length prefixes. Like
-//! Java's reader, accepts repeated headers, and treats input without a header as one raw block.
+//! Java's reader, accepts repeated headers, and treats input without a header as one raw block. Unlike that reader, it
+//! rejects blocks without content, so that the records confirm the length of their batch (docs/protocol/log.md, "Batches
+//! inside a value").
 
 use std::io::{self, Write};
 
@@ -55,10 +57,7 @@ impl<'s, 'i> Snappy<'s, 'i> {
             } else {
                 std::mem::take(&mut self.input)
             };
-            if block.is_empty() {
-                if self.framed {
-                    continue;
-                }
+            if block.is_empty() && !self.framed {
                 return Ok(false);
             }
             let size = decompress_len(block).map_err(|_| corrupt("invalid data"))?;
@@ -71,9 +70,7 @@ impl<'s, 'i> Snappy<'s, 'i> {
             let spare = buffer.spare(size);
             let written = self.decoder.decompress(block, spare).map_err(|_| corrupt("invalid data"))?;
             buffer.advance(written);
-            if written > 0 {
-                return Ok(true);
-            }
+            return if written == 0 && self.framed { Err(corrupt("empty block")) } else { Ok(written > 0) };
         }
     }
 }

@@ -104,8 +104,16 @@ fn concatenated_gzip_members_and_zstd_frames_are_accepted() {
         let packed = [compress(codec, &one), compress(codec, &two)].concat();
         assert!(decompress(codec, &packed, MAX_BYTES) == Ok([one, two].concat()), "{codec:?}");
     }
-    let trailing = [compress(Compression::Gzip, b"abc"), vec![0, 0, 0]].concat();
-    assert_eq!(decompress(Compression::Gzip, &trailing, MAX_BYTES), Ok(b"abc".to_vec()));
+}
+
+#[test]
+fn no_codec_accepts_padding_in_which_a_batch_could_hide() {
+    for codec in [Compression::Gzip, Compression::Snappy, Compression::Lz4, Compression::Zstd] {
+        for padding in [&[0][..], &[0; 4], &[0; 64], &[0, 0, 0, 1, 0]] {
+            let padded = [&compress(codec, b"abc"), padding].concat();
+            assert!(corrupt(&decompress(codec, &padded, MAX_BYTES)), "{codec:?} {padding:?}");
+        }
+    }
 }
 
 #[test]
