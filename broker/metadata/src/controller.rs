@@ -351,7 +351,7 @@ fn decide_for(
             alter_backup::decide(image, settings, command, now_ms).map(ControllerReply::AlterBackup)
         }
         ControllerCommand::ElectLeaders(command) => {
-            elect_leaders::decide(image, settings, command).map(ControllerReply::ElectLeaders)
+            elect_leaders::decide(image, settings, None, command).map(ControllerReply::ElectLeaders)
         }
         ControllerCommand::CreatePartitions(command) => {
             create_partitions::decide(image, settings, account, command).map(ControllerReply::CreatePartitions)

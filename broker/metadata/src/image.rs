@@ -223,6 +223,17 @@ impl PartitionImage {
         self.doubt(broker) == Some(Doubt::OlderCopy)
     }
 
+    /// Whether a partition with several replicas has no leader because each log that may have been complete is listed as lost.
+    /// The controller then elects no leader by itself, and the lost replicas recover their ends (docs/protocol/log.md, "Ends
+    /// that were cut off").
+    pub fn has_lost_all_ends(&self) -> bool {
+        let is_lost = |broker: &BrokerId| self.lost_logs.contains(broker);
+        let has_lost_candidates = self.elr.is_empty()
+            && !self.last_known_isr.is_empty()
+            && self.last_known_isr.iter().all(|replica| is_lost(&replica.broker));
+        self.leader.is_none() && self.replicas.len() > 1 && (has_lost_candidates || self.replicas.iter().all(is_lost))
+    }
+
     /// Whether a reassignment is in progress.
     pub fn is_reassigning(&self) -> bool {
         !self.adding.is_empty() || !self.removing.is_empty()

@@ -10,7 +10,7 @@ use odradek_model::{BrokerId, LeaderEpoch, Offset, PartitionEpoch, TopicIdPartit
 use odradek_platform::health::{Health, Phase};
 use odradek_platform::threads::on_blocking_thread;
 use odradek_replication::jobs::{LocalReplicas as _, RepairAction, RepairReport, Repairs, rewrite_segment};
-use odradek_replication::{RepairOutcome, ReplicaTask, has_lost_all_ends};
+use odradek_replication::{RepairOutcome, ReplicaTask};
 use odradek_wire::private::{ReadReplicaRequest, ReadReplicaResponse};
 use parking_lot::{Mutex, MutexGuard};
 use tokio::time::Instant;
@@ -94,11 +94,12 @@ pub(crate) async fn run(parts: RepairParts, stopping: CancellationToken) {
 
 impl RepairTask {
     /// Finds the copies that a restart has interrupted, so that their old directories are deleted when they are complete.
-    /// Also finds the partitions whose replicas all wait with a lost end.
+    /// Also finds the lost logs of partitions without a leader, whose ends may have to be recovered.
     async fn resume_copies(&mut self) {
         let replicas = &*self.parts.replicas;
         for (key, _, partition) in replicas.image().partitions_on(replicas.id) {
-            if has_lost_all_ends(partition) {
+            if partition.leader.is_none() && partition.replicas.len() > 1 && partition.lost_logs.contains(&replicas.id)
+            {
                 self.repairs.resume_copy(&replicas, key);
             }
         }
@@ -209,13 +210,16 @@ impl RepairTask {
                 latest = response.map(|response| response.leader_epoch.min(max_epoch));
                 latest_epochs.extend(latest.map(|epoch| (source, epoch)));
             }
+            if latest.is_none() {
+                outcome = RepairOutcome::SourceSilent(source);
+            }
             sources.push((source, latest.unwrap_or(-1)));
         }
         let mut extension = Extension::new(replica.log_end(), sources);
         while let Some(read) = extension.next_read() {
             let Some(response) = self.read_end(&replica, read.source, read.offset, stopping).await else {
                 extension.fail(read);
-                outcome = RepairOutcome::Failed;
+                outcome = RepairOutcome::SourceSilent(read.source);
                 continue;
             };
             let (records, now_ms) = (extension.usable_batches(read, &response), replicas.clock.now_ms());

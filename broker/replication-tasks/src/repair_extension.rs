@@ -150,6 +150,16 @@ mod tests {
     }
 
     #[test]
+    fn a_log_that_has_reached_the_end_of_a_leader_epoch_continues_from_its_own_cut_file() {
+        let mut sources = [cut_log(&[0, 0, 0, 1, 1], 0), log_with(&SimulatedDisk::new(2), &[0, 0, 0])];
+        let first_epoch = sources[1].reader().read_verified(0, 1 << 20).expect("readable").bytes;
+        assert!(sources[0].extend_cut_end(&first_epoch, 2, NOW_MS).expect("writable"));
+        let mut log = log_with(&SimulatedDisk::new(3), &[0, 0, 0]);
+        assert!(extend(&mut log, &sources));
+        assert_eq!(log.log_end_offset(), 5);
+    }
+
+    #[test]
     fn a_deposed_leader_supplies_only_the_batches_that_the_latest_replica_lacks() {
         let cases: [(&[LeaderEpoch], &[LeaderEpoch], u64, Offset); 3] = [
             (&[0, 0, 0, 0, 0, 0], &[0, 0, 0, 1, 1], 1, 5),

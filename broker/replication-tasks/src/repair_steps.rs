@@ -78,7 +78,17 @@ pub fn answer_read(log: Option<(LogReader, LeaderEpochs)>, offset: Offset, verif
     let damaged = |next_offset| ReadReplicaResponse { next_offset, ..refused(ErrorCode::CorruptMessage) };
     match log.read_verified(offset.max(log_start), RESPONSE_BYTES) {
         Ok(slice) if verify_only => ReadReplicaResponse { next_offset: slice.next_offset, ..empty },
-        Ok(slice) => ReadReplicaResponse { next_offset: slice.next_offset, records: slice.bytes, ..empty },
+        Ok(slice) => {
+            // A batch of a later leader epoch is accepted only together with its predecessor, which the log may have got already.
+            let max_bytes = RESPONSE_BYTES.max(slice.bytes.len() + 1);
+            match (offset + 1 == log_end).then(|| log.read_cut_files(offset, max_bytes)) {
+                Some(Ok(batches)) if batches.len() > slice.bytes.len() && batches.starts_with(&slice.bytes) => {
+                    ReadReplicaResponse { is_damaged: true, records: batches.into(), ..empty }
+                }
+                Some(Err(error)) if error.is_lack_of_resources() => refused(ErrorCode::ReplicaNotAvailable),
+                _ => ReadReplicaResponse { next_offset: slice.next_offset, records: slice.bytes, ..empty },
+            }
+        }
         Err(ReadError::OffsetOutOfRange { .. } | ReadError::Outdated) => refused(ErrorCode::ReplicaNotAvailable),
         Err(ReadError::Disk(error)) if error.is_lack_of_resources() => refused(ErrorCode::ReplicaNotAvailable),
         Err(ReadError::Damaged(damage)) => damaged(damage.end_with(&log.damage())),

@@ -76,9 +76,7 @@ pub use metadata_delta::{
     role_change,
 };
 pub use planted::{Planted, PlantedBug};
-pub use repair::{
-    LogCondition, RepairFacts, RepairObstacle, RepairOutcome, RepairState, RepairStep, ReplicaRepair, has_lost_all_ends,
-};
+pub use repair::{LogCondition, RepairFacts, RepairObstacle, RepairOutcome, RepairState, RepairStep, ReplicaRepair};
 pub use replica_log::replica_log;
 pub use scrubber::{ScrubPosition, ScrubProgress, ScrubStep, Scrubber, ScrubberSettings};
 pub use session::{FetchMetadata, SessionError};

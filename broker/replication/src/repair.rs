@@ -31,6 +31,9 @@ const MAX_HOPELESS_BACKOFF_MS: i64 = 3_600_000;
 /// How long the records must be unreadable on other replicas before they count as lost. A damaged range can include intact
 /// batches, which its replica serves again after its own repair. That repair starts within two heartbeats.
 const LOSS_CONFIRMATION_MS: i64 = 5_000;
+/// How long after its last growth a log with a lost end counts as recovered. An unclean election compares the log ends that the
+/// brokers have reported, and this time covers two heartbeats.
+const END_REPORT_MS: i64 = 5_000;
 
 /// The condition of a replica's log.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -165,6 +168,8 @@ pub enum RepairOutcome {
     NoMoreDamage,
     /// The other replica's log does not contain these offsets.
     SourceLacks,
+    /// No replica has continued the log, and the replica on this broker has not answered.
+    SourceSilent(BrokerId),
     /// The other replica is damaged there too, or is damaged and has deleted these offsets.
     SourceDamaged {
         /// The first offset that it may be able to supply.
@@ -234,7 +239,7 @@ enum Phase {
     },
     /// The log is intact, and the replica has not joined the ISR yet.
     CatchingUp,
-    /// All replicas have lost the end of their logs.
+    /// All replicas that may have been complete have lost the end of their logs.
     Extending,
 }
 
@@ -296,6 +301,8 @@ pub struct ReplicaRepair {
     attempt: Attempt,
     backoff_ms: i64,
     is_copying: bool,
+    /// When [`RepairStep::Extend`] has last appended batches.
+    extended_at: Option<MonotonicTime>,
 }
 
 impl ReplicaRepair {
@@ -310,6 +317,7 @@ impl ReplicaRepair {
             attempt: Attempt::default(),
             backoff_ms: MIN_BACKOFF_MS,
             is_copying: false,
+            extended_at: None,
         }
     }
 
@@ -431,14 +439,15 @@ impl ReplicaRepair {
             return RepairStep::Done;
         }
         // The controller compares the logs of lost replicas with the others, so they must not change while it can elect one.
-        if has_lost_all_ends(facts.partition) {
+        if facts.is_lost() && facts.partition.has_lost_all_ends() {
             if self.is_backing_off(facts, now) {
                 return RepairStep::Wait;
             }
             self.phase = Phase::Extending;
             return RepairStep::Extend;
         }
-        (self.phase, self.obstacle) = (Phase::CatchingUp, Some(RepairObstacle::NoLeader));
+        let obstacle = facts.absent_replica().map_or(RepairObstacle::NoLeader, RepairObstacle::EndUnreachable);
+        (self.phase, self.obstacle) = (Phase::CatchingUp, Some(obstacle));
         self.state = match facts.partition.leader {
             Some(_) => RepairState::Copying,
             None if is_sole => RepairState::NoIntactCopy,
@@ -472,11 +481,10 @@ impl ReplicaRepair {
             }
             (Phase::Extending, RepairOutcome::Progress) => {
                 (self.phase, self.state, self.backoff_ms) = (Phase::Extending, RepairState::Repairing, MIN_BACKOFF_MS);
+                self.extended_at = Some(now);
             }
-            (Phase::Extending, RepairOutcome::SourceLacks) => {
-                let obstacle = facts.absent_replica().map_or(RepairObstacle::AllEndsLost, RepairObstacle::Unreachable);
-                self.wait_for(obstacle, facts, now);
-            }
+            (Phase::Extending, RepairOutcome::SourceLacks) => self.end_extension(facts.absent_replica(), facts, now),
+            (Phase::Extending, RepairOutcome::SourceSilent(source)) => self.end_extension(Some(source), facts, now),
             (Phase::Extending, RepairOutcome::Failed) => self.wait_for(RepairObstacle::NoLeader, facts, now),
             (Phase::Extending, _)
             | (Phase::Replacing { .. }, RepairOutcome::VolumeFailed { .. })
@@ -535,6 +543,19 @@ impl ReplicaRepair {
             // The log has changed during the attempt, or is not flushed yet.
             _ if self.backoff_ms < MAX_BACKOFF_MS => self.back_off(self.state, facts, now),
             _ => self.wait_for(RepairObstacle::Volume, facts, now),
+        }
+    }
+
+    /// Ends an attempt in which no replica has continued the log. The administrator is asked for an election only if no replica
+    /// is `silent`, and once the controller knows the new end of this log.
+    fn end_extension(&mut self, silent: Option<BrokerId>, facts: &RepairFacts<'_>, now: MonotonicTime) {
+        if let Some(silent) = silent {
+            self.wait_for(RepairObstacle::EndUnreachable(silent), facts, now);
+        } else if self.extended_at.is_some_and(|at| now.millis_since(at) < END_REPORT_MS) {
+            self.backoff_ms = MIN_BACKOFF_MS;
+            self.back_off(RepairState::Repairing, facts, now);
+        } else {
+            self.wait_for(RepairObstacle::AllEndsLost, facts, now);
         }
     }
 
@@ -652,12 +673,6 @@ impl ReplicaRepair {
         self.phase = Phase::BackingOff { until: MonotonicTime(now.0 + pause_ms), seen: circumstances(facts) };
         (self.state, self.backoff_ms) = (state, pause_ms * 2);
     }
-}
-
-/// Whether a partition has no leader because the logs of all its replicas, which are several, are listed as lost.
-pub fn has_lost_all_ends(partition: &PartitionImage) -> bool {
-    let PartitionImage { leader, replicas, lost_logs, .. } = partition;
-    leader.is_none() && replicas.len() > 1 && replicas.iter().all(|id| lost_logs.contains(id))
 }
 
 type Circumstances = (PartitionEpoch, usize, usize, Offset);

@@ -5,15 +5,15 @@
 use std::time::{Duration, Instant};
 
 use crate::support::cluster::{Cluster, create, get};
-use crate::support::{BY_NAME, batch, create_on, fetch_request, now_ms, produce, try_start};
+use crate::support::{BY_NAME, batch, create_on, fetch_request, now_ms, produce, produce_request, try_start};
 use anyhow::ensure;
 use odradek_assembly::{HostResources, StartError, VoterExclusionPlan};
 use odradek_harness::{TIMEOUT, eventually_async};
 use odradek_wire::Records;
 use odradek_wire::client::Connection;
 use odradek_wire::messages::{
-    DeleteTopicState, DeleteTopicsRequest, ElectLeadersRequest, ElectionType, InitProducerIdRequest,
-    MetadataResponsePartition, TopicPartitions,
+    DeleteTopicState, DeleteTopicsRequest, DescribeLogDirsRequest, ElectLeadersRequest, ElectionType,
+    InitProducerIdRequest, MetadataResponsePartition, TopicPartitions,
 };
 
 /// Writes a record to partition 0, through its current leader.
@@ -235,6 +235,95 @@ async fn a_replica_with_a_corrupt_log_is_not_elected_and_is_filled_again() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_replica_with_a_missing_log_is_not_elected_and_is_filled_again() {
     restart_follower_alone(Damage::Emptied).await;
+}
+
+/// Waits until each of these brokers gives this advice about its replica in `odradek health`.
+async fn until_advice(cluster: &Cluster, brokers: &[usize], advice: &str) {
+    for id in brokers {
+        let mut client = cluster.client(*id).await;
+        eventually_async(TIMEOUT, async || {
+            let response = client.call(DescribeLogDirsRequest { topics: None, load_detail: 0 }).await?;
+            let findings = &response.results[0].findings.unrepaired.first;
+            ensure!(findings.iter().any(|finding| finding.detail.contains(advice)), "broker {id}: {findings:?}");
+            Ok(())
+        })
+        .await
+        .unwrap();
+    }
+}
+
+/// Broker 0 is a deposed leader with records that were never committed. The brokers lose their ends at these offsets, and
+/// the administrator follows their advice.
+async fn elect_after_lost_ends(cuts: &[(usize, usize)]) {
+    let mut cluster = Cluster::start_with(&[("unclean.recovery.timeout.ms", "2000")]).await;
+    cluster.controller().await;
+    cluster.three_voters().await;
+    create_on(&mut cluster.client(0).await, "t", &[0, 1, 2], &[("min.insync.replicas", "2")]).await;
+    for offset in 0..10 {
+        assert_eq!(write(&cluster, 0, "t", &[1; 1000]).await, offset);
+    }
+    for id in [1, 2] {
+        cluster.kill(id).await;
+    }
+    let mut client = cluster.client(0).await;
+    for _ in 10..20 {
+        let request = produce_request("t", batch(&[&[2; 1000]], now_ms()), 1);
+        assert_eq!(
+            client.call_version(&request, BY_NAME).await.unwrap().responses[0].partition_responses[0].error_code,
+            0
+        );
+    }
+    cluster.kill(0).await;
+    let starting = [1, 2].map(|id: usize| (id, tokio::spawn(try_start(cluster.configs[id].clone()))));
+    for (id, task) in starting {
+        cluster.brokers[id] = Some(task.await.unwrap().unwrap());
+    }
+    cluster.partition(1, "t", 0, |partition| partition.leader_id > 0 && partition.isr_nodes.len() == 2).await;
+    for offset in 10..15 {
+        assert_eq!(write(&cluster, 1, "t", &[3; 1000]).await, offset);
+    }
+    cluster.kill_all().await;
+
+    let segments = [0, 1, 2].map(|id: usize| cluster.configs[id].data_folder.join("t-0/00000000000000000000.log"));
+    let acknowledged = std::fs::read(&segments[1]).unwrap();
+    for (id, offset) in cuts {
+        let mut bytes = std::fs::read(&segments[*id]).unwrap();
+        bytes[offset * acknowledged.len() / 15 + 500] ^= 1;
+        std::fs::write(&segments[*id], bytes).unwrap();
+    }
+    cluster.start_all().await;
+    let damaged: Vec<usize> = cuts.iter().map(|(id, _)| *id).collect();
+    until_advice(&cluster, &damaged, "request an unclean election").await;
+    cluster.kill(2).await;
+    until_advice(&cluster, &[1], "wait for broker 2").await;
+    cluster.restart(2).await;
+    until_advice(&cluster, &damaged, "request an unclean election").await;
+
+    let election =
+        ElectLeadersRequest { election_type: ElectionType::Unclean.into(), topic_partitions: None, timeout_ms: 30_000 };
+    let mut client = cluster.client(0).await;
+    eventually_async(TIMEOUT, async || {
+        let response = client.call(election.clone()).await?;
+        ensure!(cluster.partition(0, "t", 0, |_| true).await.leader_id >= 0, "{response:?}");
+        Ok(())
+    })
+    .await
+    .unwrap();
+    cluster.partition(0, "t", 0, |partition| partition.isr_nodes.len() == 3).await;
+    for segment in segments {
+        assert!(std::fs::read(&segment).unwrap() == acknowledged, "{segment:?} lacks acknowledged records");
+    }
+    cluster.kill_all().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_election_after_all_ends_were_lost_passes_over_a_deposed_leader() {
+    elect_after_lost_ends(&[(0, 12), (1, 3), (2, 6)]).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_election_after_all_in_sync_ends_were_lost_passes_over_an_intact_deposed_leader() {
+    elect_after_lost_ends(&[(1, 3), (2, 6)]).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

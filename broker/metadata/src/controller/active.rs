@@ -34,7 +34,7 @@ use super::unclean_recovery::{self, RecoveredPartition};
 use super::{
     AlterBackup, AlterPartitionRefusal, BrokerState, ChangeBrokerState, CommandProgress, ControllerCommand,
     ControllerReply, ControllerSettings, Decision, Heartbeat, MonotonicMs, PlantedBug, RegisterBrokerError, decide,
-    internal_topics, unclean_elections,
+    elect_leaders, internal_topics, unclean_elections,
 };
 use crate::{Image, Record};
 
@@ -312,7 +312,7 @@ impl ActiveController {
         }
         let mut batches = 0;
         let reply = loop {
-            let Decision { records, reply } = self.decide_with_loads(command, now, wall_ms);
+            let Decision { records, reply } = self.decide_with_reports(command, now, wall_ms);
             let is_incomplete = matches!(
                 reply,
                 ControllerReply::BrokerState(Ok(CommandProgress::Incomplete))
@@ -350,14 +350,21 @@ impl ActiveController {
         reply
     }
 
-    /// Decides a command. Summing the loads visits each pair of brokers, so only commands that create partitions get them.
-    fn decide_with_loads(
+    /// Decides a command with what the brokers have reported. Elections get the ends of the logs. Summing the loads visits each
+    /// pair of brokers, so only commands that create partitions get them.
+    fn decide_with_reports(
         &mut self,
         command: &ControllerCommand,
         now: MonotonicMs,
         wall_ms: Timestamp,
     ) -> Decision<ControllerReply> {
         let inner = command.without_account();
+        if let ControllerCommand::ElectLeaders(command) = inner {
+            let topic_defaults = self.image.topic_defaults(&self.settings.topic_defaults, None);
+            let settings = ControllerSettings { topic_defaults, ..self.settings.clone() };
+            let decision = elect_leaders::decide(&self.image, &settings, Some(&self.log_reports), command);
+            return decision.map(ControllerReply::ElectLeaders);
+        }
         if !matches!(inner, ControllerCommand::CreateTopics(_) | ControllerCommand::CreatePartitions(_)) {
             return decide(&self.image, &self.settings, command, wall_ms);
         }

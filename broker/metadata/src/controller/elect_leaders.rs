@@ -7,18 +7,19 @@ use std::sync::Arc;
 use odradek_model::{BrokerId, TopicIdPartition};
 use thiserror::Error;
 
+use super::log_reports::LogReports;
 use super::partition_change::{Election, PartitionChange};
 use super::partition_updates::{MAX_CHANGES, is_active};
 use super::{ControllerSettings, Decision};
 use crate::records::RecordBody;
-use crate::{Image, Record, TopicImage};
+use crate::{Image, PartitionImage, Record, TopicImage};
 
 /// Which election is requested.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum ElectionKind {
     /// Elect the preferred leader.
     Preferred,
-    /// Elect any active replica if the partition has no leader. Acknowledged records may be lost.
+    /// Elect an active replica if the partition has no leader, preferably the most advanced one. Acknowledged records may be lost.
     Unclean,
 }
 
@@ -49,6 +50,9 @@ pub enum ElectLeadersError {
     /// No replica is active (`ELIGIBLE_LEADERS_NOT_AVAILABLE`, 83).
     #[error("no replica is available")]
     EligibleLeadersNotAvailable,
+    /// The logs have to be compared, and this broker's report is missing (`ELIGIBLE_LEADERS_NOT_AVAILABLE`, 83).
+    #[error("broker {0} has not reported where its log ends; repeat the request in a few seconds")]
+    LogNotReported(BrokerId),
     /// More partitions than one decision may change: repeat the request for the rest (`REQUEST_TIMED_OUT`, 7).
     #[error("more than {MAX_CHANGES} partitions need an election; repeat the request for the rest")]
     TooMany,
@@ -57,9 +61,11 @@ pub enum ElectLeadersError {
 /// The outcome per partition, by topic name and index.
 pub(super) type ElectLeadersReply = Vec<((String, i32), Result<(), ElectLeadersError>)>;
 
+/// Without `reports`, an unclean election does not compare the logs.
 pub(super) fn decide(
     image: &Image,
     settings: &ControllerSettings,
+    reports: Option<&LogReports>,
     command: &ElectLeaders,
 ) -> Decision<ElectLeadersReply> {
     let mut records = Vec::new();
@@ -68,7 +74,7 @@ pub(super) fn decide(
         if records.len() == MAX_CHANGES {
             return Err(ElectLeadersError::TooMany);
         }
-        let record = elect(image, settings, command.kind, key.ok_or(ElectLeadersError::UnknownTopic)?)?;
+        let record = elect(image, settings, reports, command.kind, key.ok_or(ElectLeadersError::UnknownTopic)?)?;
         records.push(record);
         Ok(())
     };
@@ -100,6 +106,7 @@ fn name_of<P>((key, topic, _): (TopicIdPartition, &Arc<TopicImage>, P)) -> (Stri
 fn elect(
     image: &Image,
     settings: &ControllerSettings,
+    reports: Option<&LogReports>,
     kind: ElectionKind,
     key: TopicIdPartition,
 ) -> Result<Record, ElectLeadersError> {
@@ -117,10 +124,36 @@ fn elect(
     if !is_needed {
         return Err(ElectLeadersError::NotNeeded);
     }
+    let behind = match reports.filter(|_| kind == ElectionKind::Unclean) {
+        Some(reports) => replicas_behind(image, reports, key, partition)?,
+        None => Vec::new(),
+    };
     let mut change = PartitionChange::new(settings, topic, key, partition);
     change.election = election;
-    match change.build(|broker| is_active(image, broker)) {
+    match change.build(|broker| is_active(image, broker) && !behind.contains(&broker)) {
         Some(record) if matches!(&record.body, RecordBody::Partition(next) if next.leader >= 0) => Ok(record),
         _ => Err(unavailable),
     }
+}
+
+/// The replicas that an unclean election passes over, because an active replica has a more advanced log. Otherwise the log of a
+/// deposed leader could replace acknowledged records. A member of the ELR stays eligible.
+fn replicas_behind(
+    image: &Image,
+    reports: &LogReports,
+    key: TopicIdPartition,
+    partition: &PartitionImage,
+) -> Result<Vec<BrokerId>, ElectLeadersError> {
+    let has_choice = partition.replicas.iter().filter(|broker| is_active(image, **broker)).count() > 1;
+    let ends = match reports.active_log_ends(image, key, partition) {
+        Ok(ends) => ends,
+        // Only in this state do all replicas report their logs.
+        Err(broker) if has_choice && partition.has_lost_all_ends() => {
+            return Err(ElectLeadersError::LogNotReported(broker));
+        }
+        Err(_) => return Ok(Vec::new()),
+    };
+    let Some(latest) = ends.iter().map(|(_, end)| *end).max() else { return Ok(Vec::new()) };
+    let is_behind = |broker: &BrokerId| !ends.contains(&(*broker, latest)) && !partition.elr.contains(broker);
+    Ok(partition.replicas.iter().copied().filter(is_behind).collect())
 }

@@ -60,7 +60,8 @@ impl HeartbeatLoad {
 pub struct LeaderlessLog {
     /// The partition.
     pub key: TopicIdPartition,
-    /// The partition's leader epoch. The log does not change while the partition has this epoch.
+    /// The partition's leader epoch. The log does not change while the partition has this epoch, except that a lost log grows
+    /// while it [recovers its end](crate::PartitionImage::has_lost_all_ends).
     pub leader_epoch: LeaderEpoch,
     /// The state of the log.
     pub log: ReplicaLog,

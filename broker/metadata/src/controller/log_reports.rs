@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use odradek_model::{BrokerEpoch, BrokerId, LeaderEpoch, Offset, TopicIdPartition};
 
 use super::partition_updates::is_active;
-use super::{Heartbeat, LeaderlessLog, MonotonicMs, ReplicaLog};
+use super::{Heartbeat, LeaderlessLog, MonotonicMs, ReplicaLog, ReplicaLogEnd};
 use crate::{Image, PartitionImage};
 
 /// The reports of a broker for its next heartbeat. `log_of` returns the broker's log of a partition, or `None` if the log
@@ -19,15 +19,17 @@ pub fn leaderless_logs(
     broker: BrokerId,
     log_of: impl Fn(TopicIdPartition) -> Option<ReplicaLog>,
 ) -> Vec<LeaderlessLog> {
-    let is_candidate = |partition: &PartitionImage| {
-        partition.last_known_isr.iter().any(|replica| replica.broker == broker)
-            || (!partition.doubted.is_empty() && partition.replicas.contains(&broker))
-    };
-    let logs = applied.leaderless_partitions().filter(|(_, _, partition)| is_candidate(partition));
+    let logs = applied.leaderless_partitions().filter(|(_, _, partition)| has_to_report(partition, broker));
     logs.filter_map(|(key, _, partition)| {
         Some(LeaderlessLog { key, leader_epoch: partition.leader_epoch, log: log_of(key)? })
     })
     .collect()
+}
+
+fn has_to_report(partition: &PartitionImage, broker: BrokerId) -> bool {
+    let are_all_compared = !partition.doubted.is_empty() || partition.has_lost_all_ends();
+    partition.last_known_isr.iter().any(|replica| replica.broker == broker)
+        || (are_all_compared && partition.replicas.contains(&broker))
 }
 
 /// One replica's report.
@@ -139,14 +141,42 @@ impl LogReports {
             let report = Report { log: log.clone(), broker_epoch: heartbeat.broker_epoch, first_at };
             known.reports.insert(heartbeat.broker_id, report);
             let (reports, waited_ms) = (known.reports.clone(), now - known.first_at);
-            let knows_epoch = |id: &BrokerId| {
-                let last = self.heartbeats.get(id).zip(image.broker(*id));
-                last.is_some_and(|((epoch, applied), broker)| *epoch == broker.epoch && *applied >= known.metadata_end)
-            };
+            let metadata_end = known.metadata_end;
+            let knows_epoch = |id: &BrokerId| self.has_applied(image, *id, metadata_end);
             let replicas = image.partition(*key).into_iter().flat_map(|partition| partition.replicas.iter().copied());
             let unreadable = replicas.filter(|id| !reports.contains_key(id) && knows_epoch(id)).collect();
             reported.push(ReportedLogs { key: *key, reports, unreadable, now, waited_ms, timeout_ms });
         }
         reported
+    }
+
+    /// Where the logs of a leaderless partition's active replicas end. Leaves out a log that its broker cannot open.
+    ///
+    /// # Errors
+    /// Returns an active replica that has not reported its log.
+    pub(super) fn active_log_ends(
+        &self,
+        image: &Image,
+        key: TopicIdPartition,
+        partition: &PartitionImage,
+    ) -> Result<Vec<(BrokerId, ReplicaLogEnd)>, BrokerId> {
+        let known = self.by_partition.get(&key).filter(|known| known.leader_epoch == partition.leader_epoch);
+        let mut ends = Vec::new();
+        for id in partition.replicas.iter().copied().filter(|id| is_active(image, *id)) {
+            let is_current =
+                |report: &&Report| image.broker(id).is_some_and(|broker| broker.epoch == report.broker_epoch);
+            match known.and_then(|known| known.reports.get(&id)).filter(is_current) {
+                Some(report) => ends.push((id, report.log.end)),
+                None if has_to_report(partition, id) && self.has_applied(image, id, image.end_offset()) => {}
+                None => return Err(id),
+            }
+        }
+        Ok(ends)
+    }
+
+    /// Whether the last heartbeat of the broker's registration has shown that it knows the metadata below `end`.
+    fn has_applied(&self, image: &Image, id: BrokerId, end: Offset) -> bool {
+        let last = self.heartbeats.get(&id).zip(image.broker(id));
+        last.is_some_and(|((epoch, applied), broker)| *epoch == broker.epoch && *applied >= end)
     }
 }

@@ -56,7 +56,9 @@ pub enum RepairObstacle {
     IntactFollower(BrokerId),
     /// The replica on this broker has the records, but neither its batches nor its whole log can be copied.
     Unmergeable(BrokerId),
-    /// All replicas have lost the end of their logs, and this one has recovered all that it can.
+    /// The partition has no leader, and the replica on this broker may have the lost end of the log, but has not answered.
+    EndUnreachable(BrokerId),
+    /// All in-sync replicas have lost the end of their logs, and this one has recovered all that it can.
     AllEndsLost,
 }
 
@@ -80,9 +82,14 @@ impl fmt::Display for RepairObstacle {
                 f,
                 "broker {id} has these records, but its log is damaged in another place, and the two logs cannot be merged"
             ),
+            Self::EndUnreachable(id) => write!(
+                f,
+                "the partition has no leader, and broker {id} may have the end of the log, but it is down or cannot read its \
+                 replica; wait for broker {id}, because an election without it can lose acknowledged records"
+            ),
             Self::AllEndsLost => f.write_str(
-                "all replicas have lost the end of their logs, and this one has recovered what the running brokers have; \
-                 request an unclean election once all replicas report this",
+                "all in-sync replicas have lost the end of their logs, and this one has recovered what the brokers have; \
+                 request an unclean election once all damaged replicas report this",
             ),
         }
     }

@@ -115,6 +115,21 @@ fn verified(next_offset: Offset, log_end: Offset) -> RepairOutcome {
 }
 
 #[test]
+fn an_election_is_advised_only_once_all_replicas_have_answered_and_the_new_end_is_reported() {
+    let mut test = Test::new(-1, &[]);
+    (test.condition, test.repair) = (LogCondition::Intact, ReplicaRepair::copying(test.now));
+    test.partition.lost_logs = test.partition.replicas.clone();
+    test.run(&[(RepairStep::Extend, RepairOutcome::SourceSilent(BrokerId(3)))]);
+    assert_eq!(test.repair.obstacle(), Some(RepairObstacle::EndUnreachable(BrokerId(3))));
+    test.now.0 += MAX_BACKOFF_MS;
+    test.run(&[(RepairStep::Extend, Progress), (RepairStep::Extend, SourceLacks)]);
+    assert_eq!(test.repair.obstacle(), None);
+    test.now.0 += END_REPORT_MS;
+    test.run(&[(RepairStep::Extend, SourceLacks)]);
+    assert_eq!(test.repair.obstacle(), Some(RepairObstacle::AllEndsLost));
+}
+
+#[test]
 fn a_log_is_not_replaced_if_the_leader_has_other_records_at_its_committed_offsets() {
     for (log_start, leader_epoch, is_replaced) in
         [(0, 3, true), (0, 4, false), (99, 4, false), (100, 4, false), (100, -1, true)]
