@@ -420,7 +420,7 @@ impl Refusals {
         let is_oldest = match self.table.lowest.get(&producer) {
             None => needs_no_retry,
             Some(lowest) if !is_after(first, lowest.sequence) => lowest.since <= arrival || needs_no_retry,
-            Some(lowest) if self.may_be_appended(lowest, log, now) => false,
+            Some(lowest) if self.may_be_appended(lowest, log, now) => software == ProducerSoftware::Unnamed,
             Some(lowest) if lowest.is_probe && now.millis_since(lowest.at) >= PROBE_TIMEOUT_MS => false,
             // After OUT_OF_ORDER_SEQUENCE_NUMBER, librdkafka would abort its transaction.
             Some(lowest) if lowest.is_probe => return Err(batch.retry_error()),

@@ -188,6 +188,26 @@ fn only_a_named_client_retries_because_its_producer_state_has_expired() {
 }
 
 #[test]
+fn only_a_named_client_retries_because_of_a_rejection_whose_later_batch_is_deleted() {
+    for (software, expected) in [(ProducerSoftware::Other, RETRY), (ProducerSoftware::Unnamed, Ok(2))] {
+        let mut replicas = leading();
+        let (batch, id) = (transactional(PRODUCER, 0), Arc::from("id"));
+        replicas
+            .on(1)
+            .enqueue_in_transaction(WaitToken(0), batch, &id, software, Acks::Leader, NOW)
+            .expect_err("it follows");
+        assert_eq!(produce(replicas.on(0), &[(0, &["a"])]), [Ok(0)]);
+        replicas.on(0).enqueue(WaitToken(9), marker(true), Acks::Leader, None, NOW).expect("queued");
+        write(replicas.on(0));
+        replicas.delete_records(0, 2);
+        replicas.catch_up(1);
+        replicas.pass(10);
+        replicas.elect(1, 2, 2, &[1]);
+        assert_eq!(produce_as(replicas.on(1), software, &[(1, &["b"])]), [expected], "{software:?}");
+    }
+}
+
+#[test]
 fn an_unnamed_client_cannot_reuse_a_sequence_number_either() {
     assert_eq!(produce_as(after_an_abort().on(0), ProducerSoftware::Unnamed, &[(0, &["a"])]), [REUSED]);
 }
