@@ -37,6 +37,8 @@ pub enum DamageKind {
     Corrupt,
     /// Their segment is a copy from before a compaction, which may contain records that were deleted since.
     Outdated,
+    /// Nothing was lost: the local start was [lowered](crate::Log::lower_local_start). After a restart they count as missing.
+    NotCopied,
 }
 
 /// Offsets that a log cannot serve. The records before and after them remain readable.

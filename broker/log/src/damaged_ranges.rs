@@ -59,7 +59,13 @@ fn overlap(first: &Range<Offset>, second: &Range<Offset>) -> bool {
     first.start < second.end && second.start < first.end
 }
 
-fn log_new_damage(LogDamage { file, offsets, reason, .. }: &LogDamage) {
+fn log_new_damage(LogDamage { file, offsets, kind, reason }: &LogDamage) {
+    if *kind == DamageKind::NotCopied {
+        return tracing::info!(
+            file = %file.display(), first_offset = offsets.start, last_offset = offsets.end - 1,
+            "tiered storage was switched off; copying earlier records from another replica"
+        );
+    }
     tracing::error!(
         file = %file.display(), first_offset = offsets.start, last_offset = offsets.end - 1, reason,
         "log is damaged; reads of these offsets fail until the replica is repaired"

@@ -3,6 +3,7 @@
 //! leader epochs. Must not depend on readers or on when flushes run.
 
 mod append;
+mod backfill;
 mod integrity;
 mod leader_epochs;
 mod local_deletion;

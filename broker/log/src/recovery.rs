@@ -201,7 +201,8 @@ impl LogLoader<'_> {
             return Ok(Attempt::Loaded(Box::new(self.create_empty_log(files, report)?)));
         }
 
-        let check_from = self.first_segment_to_check(&bases).max(lowest_check).max(files.end_of_outdated_segments());
+        let check_from =
+            self.first_segment_to_check(&bases, &files).max(lowest_check).max(files.end_of_outdated_segments());
         self.check_sealed_segments(&mut files, check_from, &mut report)?;
         let closed = if self.had_clean_shutdown { self.read_closed_indexes(&files, check_from)? } else { None };
         // Only a replay finds the aborted transactions of a segment without valid indexes. After an unclean shutdown, later
@@ -299,9 +300,13 @@ impl LogLoader<'_> {
     }
 
     /// Base offset of the first segment to check. Earlier ones are below the recovery point.
-    fn first_segment_to_check(&self, bases: &[Offset]) -> Offset {
+    fn first_segment_to_check(&self, bases: &[Offset], files: &ListedFiles) -> Offset {
         if self.had_clean_shutdown {
             return bases[bases.len() - 1];
+        }
+        // The validation would end at the known damage, and give up the segments after it.
+        if bases.contains(&self.recovery_point) && files.damaged_before.contains(&(self.recovery_point - 1)) {
+            return self.recovery_point;
         }
         // Strictly below: a segment that ends at the recovery point may have been sealed after the flush, so its index
         // files may not be fsynced.

@@ -145,7 +145,7 @@ impl Log {
     }
 
     /// The marker makes the next start fsync the directory if this process is killed before it has done that.
-    fn discard_seals_outside_truncation(&mut self) -> Result<(), DiskError> {
+    pub(super) fn discard_seals_outside_truncation(&mut self) -> Result<(), DiskError> {
         if self.seals.entries().is_some() {
             self.with_truncation_marker(Self::discard_seals)??;
         }

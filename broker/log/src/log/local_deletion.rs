@@ -131,7 +131,7 @@ impl Log {
     }
 
     /// The number of sealed segments that end at or below `offset`.
-    fn segments_below(&self, offset: Offset) -> usize {
+    pub(super) fn segments_below(&self, offset: Offset) -> usize {
         self.segments[1..].partition_point(|segment| segment.base_offset <= offset)
     }
 

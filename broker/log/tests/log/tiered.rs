@@ -121,6 +121,32 @@ fn a_crash_during_a_local_deletion_loses_neither_producers_nor_epochs() {
 }
 
 #[test]
+fn a_crash_during_a_backfill_keeps_the_later_records_and_hides_no_missing_ones() {
+    for (outage, checkpointed_start) in OUTAGES.into_iter().flat_map(|outage| [(outage, 5), (outage, END)]) {
+        for call in 0.. {
+            let (disk, mut log) = filled();
+            delete_locally(&mut log, END, NOW_MS).expect("deleted");
+            // The checkpoint does not know about this fsync.
+            log.append(produced(END, 0, 0, 1, &[7; 200]), 2, NOW_MS).expect("appended");
+            log.flush().expect("flushed");
+            disk.crash_at(Some(call));
+            let is_complete = log.lower_local_start(5).is_ok() && !disk.is_crashed();
+            drop(log);
+            disk.restart(outage);
+            disk.crash_at(None);
+            let start = if is_complete { checkpointed_start } else { END };
+            let (log, _) = open(&disk, options(settings(), false, END, start));
+            let missing: Vec<_> = log.reader().damage().into_iter().flat_map(|damage| damage.offsets).collect();
+            let expected = (END + 1, LocalStart(start), (start..END).collect());
+            assert_eq!((log.log_end_offset(), log.local_start(), missing), expected, "{outage:?} at call {call}");
+            if is_complete {
+                break;
+            }
+        }
+    }
+}
+
+#[test]
 fn a_truncation_cancels_a_local_deletion() {
     let (_disk, mut log) = filled();
     let step = log.start_local_deletion(20, NOW_MS).expect("started").expect("segments are to be deleted");
