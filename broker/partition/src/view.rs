@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use odradek_log::{AbortedTransaction, DiskAccess, FileRegion, LogSlice, TimestampAndOffset};
-use odradek_model::{LeaderEpoch, LocalStart, Offset, TieredPhase, TieredState, Timestamp};
+use odradek_model::{LeaderEpoch, LocalStart, Offset, TieredState, Timestamp};
 
 use crate::LogReader;
 use crate::error::{LeadershipError, ListOffsetsError, ReadError};
@@ -501,7 +501,7 @@ impl PartitionView {
                 None => ListedOffset::NONE,
             }),
             OffsetSpec::EarliestPendingUpload => {
-                Ok(match tiered.filter(|tiered| tiered.state.phase != TieredPhase::Stopping) {
+                Ok(match tiered.filter(|tiered| tiered.state.phase.is_switched_on()) {
                     Some(tiered) => listed(tiered.state.tiered_end().max(start), tiered.first_pending_epoch),
                     None => ListedOffset::NONE,
                 })

@@ -326,6 +326,12 @@ impl ReplicaRepair {
         Self { phase: Phase::CatchingUp, state: RepairState::Copying, is_copying: true, ..Self::new(now) }
     }
 
+    /// The repair of a replica that lacks its oldest records because tiered storage was switched off. Most replicas of a partition
+    /// may be in that state at once, so it stays in the ISR unless it has to copy the whole log.
+    pub fn backfilling(now: MonotonicTime) -> Self {
+        Self { may_rejoin: true, ..Self::new(now) }
+    }
+
     /// The state for administrators.
     pub fn state(&self) -> RepairState {
         self.state

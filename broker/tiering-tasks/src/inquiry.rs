@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Searches the other replicas and the bucket for records that a leader lacks.
+//! Searches the other replicas and the bucket for records that a leader lacks, and surveys the replicas during a switch.
 use std::ops::Range;
 use std::time::Duration;
 
@@ -7,7 +7,7 @@ use odradek_metadata::BucketConflict;
 use odradek_model::{ADOPT_STALL_ID, BrokerId, ObjectName, Offset, TieredState, TopicIdPartition};
 use odradek_replication_tasks::replication::ReplicaClient;
 use odradek_tiering::keys::{ParsedKey, object_key, parse_key, partition_prefix};
-use odradek_tiering::upload::{Inquiry, MissingReason, ReplicaAnswer, Verdict};
+use odradek_tiering::upload::{Inquiry, MissingReason, ReplicaAnswer, Survey, Verdict};
 use odradek_wire::ErrorCode;
 use odradek_wire::private::ReadReplicaRequest;
 
@@ -45,6 +45,23 @@ pub(crate) async fn run(context: &Context, key: TopicIdPartition, state: &Tiered
             Verdict::Wait
         }
     }
+}
+
+/// Asks the other assigned replicas from which offset on they have all records. `None` if the partition is deleted.
+pub(crate) async fn survey(context: &Context, key: TopicIdPartition, survey: &Survey) -> Option<Vec<ReplicaAnswer>> {
+    let (mut answers, image) = (other_replicas(context, key)?, context.replicas.image());
+    let partition = image.partition(key)?;
+    answers.retain(|answer| survey.includes(partition, answer.broker));
+    // No log contains this offset, so the replica reads nothing.
+    let request =
+        ReadReplicaRequest { topic_id: key.topic.0, partition: key.partition, offset: -1, verify_only: false };
+    // Each partition would wait for the timeout of a broker that is gone.
+    for answer in answers.iter_mut().filter(|answer| image.broker(answer.broker).is_some_and(|broker| !broker.fenced)) {
+        let response = context.peers.read_replica(answer.broker, request.clone(), ANSWER_TIMEOUT).await.ok();
+        let current = response.filter(|response| response.tiered_generation >= survey.generation.into());
+        answer.offsets = current.map(|response| response.intact_start..response.log_end);
+    }
+    Some(answers)
 }
 
 /// The other assigned replicas, none of which has answered yet.

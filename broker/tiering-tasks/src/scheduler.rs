@@ -6,6 +6,7 @@
 //! job has its own queue, so a store that hangs delays no proposal, no deletion below the log start and no update of a backlog.
 mod last_copies;
 mod outcomes;
+mod switching_off;
 mod visit;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -116,18 +117,22 @@ struct Queues {
     deletions: JobQueue,
     list_reads: JobQueue,
     inquiries: JobQueue,
+    surveys: JobQueue,
+    backfills: JobQueue,
     object_checks: JobQueue,
     confirmations: JobQueue,
     builds: JobQueue,
 }
 
 impl Queues {
-    fn all(&mut self) -> [&mut JobQueue; 7] {
+    fn all(&mut self) -> [&mut JobQueue; 9] {
         [
             &mut self.restores,
             &mut self.deletions,
             &mut self.list_reads,
             &mut self.inquiries,
+            &mut self.surveys,
+            &mut self.backfills,
             &mut self.object_checks,
             &mut self.confirmations,
             &mut self.builds,
@@ -196,6 +201,8 @@ impl Scheduler {
                 deletions: queue(),
                 list_reads: queue(),
                 inquiries: queue(),
+                surveys: queue(),
+                backfills: queue(),
                 object_checks: queue(),
                 confirmations: queue(),
                 builds: queue(),

@@ -16,6 +16,10 @@ pub enum PlantedBug {
     ProposalNotRepeated,
     /// The leader continues a chain although compaction has removed tombstones above the chain's end.
     ChainContinuedBelowRemovalOffset,
+    /// Switching off raises the log start to the leader's local start, even if a follower has earlier records.
+    SwitchIgnoresFollowers,
+    /// A partition becomes an ordinary one while some of its replicas still begin above the log start.
+    DisabledBeforeBackfill,
     /// A response never waits for a load, even if its client has already come too late for the same blocks.
     RepeatedLoadNotAwaited,
     /// The bucket manager judges by the current metadata, instead of a snapshot that is old enough.

@@ -8,6 +8,7 @@ mod backup;
 mod draft;
 mod missing;
 mod schedule;
+mod switch;
 #[cfg(test)]
 mod tests;
 mod uncommitted;
@@ -17,7 +18,7 @@ use std::ops::Range;
 use odradek_log::{LeaderEpochs, SegmentSpan};
 use odradek_metadata::TieredChange;
 use odradek_model::{
-    LeaderEpoch, LocalStart, LogStart, MonotonicTime, ObjectEntry, ObjectName, Offset, Planted, TieredPhase,
+    BrokerId, LeaderEpoch, LocalStart, MonotonicTime, ObjectEntry, ObjectName, Offset, Planted, TieredPhase,
     TieredState, Timestamp, TopicSettings,
 };
 
@@ -26,6 +27,8 @@ pub use self::backup::backup_diverges;
 pub use self::draft::{DraftError, DraftParts, ObjectDraft};
 pub use self::missing::{Inquiry, MissingReason, MissingRecords, ReplicaAnswer, Verdict};
 use self::schedule::{Ages, Due};
+pub use self::switch::Survey;
+use self::switch::Switch;
 use self::uncommitted::Uncommitted;
 use crate::PlantedBug;
 use crate::retention::{Limits, RetainedLog, Retention, RetentionOutcome};
@@ -78,6 +81,8 @@ pub struct LeaderFacts<'a> {
     pub rules: &'a UploadRules,
     /// The first offset on the volume.
     pub local_start: LocalStart,
+    /// The offset from which the volume has all records, even after a restart.
+    pub intact_start: Offset,
     /// The offset below which records are committed.
     pub high_watermark: Offset,
     /// The offset below which all transactions are decided.
@@ -160,6 +165,10 @@ pub struct LeaderSteps {
     pub adoption_id: Option<i64>,
     /// A question for the other replicas. [`TieredLeader::conclude`] takes the result.
     pub inquiry: Option<Inquiry>,
+    /// A question for the other replicas during a switch. [`TieredLeader::conclude_survey`] takes the answers.
+    pub survey: Option<Survey>,
+    /// A replica that has kept the partition from leaving tiered storage for minutes.
+    pub switch_waits_for: Option<BrokerId>,
     /// The result of retention.
     pub retention: RetentionOutcome,
     /// Whether an upload is due and not committed.
@@ -212,6 +221,7 @@ pub struct TieredLeader {
     /// All stable records are due until the chain reaches this offset.
     flush_end: Offset,
     backup: Backup,
+    switch: Option<Box<Switch>>,
     sent: Option<Box<SentProposal>>,
     planted: Planted<PlantedBug>,
 }
@@ -231,6 +241,7 @@ impl TieredLeader {
             kept_generation: None,
             flush_end: 0,
             backup: Backup::default(),
+            switch: None,
             sent: None,
             planted: Planted::default(),
         }
@@ -263,14 +274,17 @@ impl TieredLeader {
             self.drop_uploads();
             self.blocked = None;
         }
-        let settled = |phase| {
-            let log_start = LogStart(state.log_start.0.max(facts.local_start.0));
-            TieredChange::Commit(TieredState { phase, version: state.version + 1, log_start, ..*state })
-        };
         let mut steps = LeaderSteps::default();
         let change = match state.phase {
-            TieredPhase::Starting => Some(settled(TieredPhase::Active)),
-            TieredPhase::Stopping => Some(settled(TieredPhase::Disabled)),
+            TieredPhase::Starting | TieredPhase::Stopping => {
+                self.visit_switch(&facts, &mut steps).map(TieredChange::Commit)
+            }
+            // This phase lasts for as long as a broker is down, so retention and DeleteRecords have to work in it.
+            TieredPhase::Backfilling => {
+                self.apply_retention(&facts, &mut steps);
+                let trimmed = self.uncommitted.next_state(state, &self.retention, 0);
+                trimmed.or_else(|| self.visit_switch(&facts, &mut steps)).map(TieredChange::Commit)
+            }
             TieredPhase::Disabled | TieredPhase::Restoring => None,
             TieredPhase::Backup => self.visit_backup(&facts, bytes_from, &mut steps).map(TieredChange::Commit),
             TieredPhase::Active => self.visit_active(&facts, bytes_from, &mut steps),

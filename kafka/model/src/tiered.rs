@@ -77,6 +77,8 @@ pub enum TieredPhase {
     Active,
     /// Tiered storage was switched off, and the leader has not committed the new log start yet.
     Stopping,
+    /// Tiered storage is off, and replicas that begin above the new log start copy the records that they lack.
+    Backfilling,
     /// The partition behaves like one that was never tiered, except that the stored log start remains a lower bound.
     Disabled,
     /// The partition behaves as in `Disabled`, but its leader uploads a copy of the log, which only a restore reads.
@@ -88,7 +90,17 @@ pub enum TieredPhase {
 impl TieredPhase {
     /// Whether tiered storage is on for the partition, or is being switched.
     pub fn is_tiered(self) -> bool {
-        matches!(self, Self::Starting | Self::Active | Self::Stopping)
+        self.is_switched_on() || self.is_switching_off()
+    }
+
+    /// Whether the partition uploads its records as tiered ones, or is about to.
+    pub fn is_switched_on(self) -> bool {
+        matches!(self, Self::Starting | Self::Active)
+    }
+
+    /// Whether the partition is leaving tiered storage. Its oldest records may have only one copy meanwhile.
+    pub fn is_switching_off(self) -> bool {
+        matches!(self, Self::Stopping | Self::Backfilling)
     }
 
     /// Whether the partition's objects are a backup, which no Fetch reads.
@@ -129,7 +141,7 @@ impl TieredState {
     /// The log start that a replica with this local start shows to clients.
     pub fn effective_start(&self, local: LocalStart) -> LogStart {
         match self.phase {
-            TieredPhase::Active | TieredPhase::Stopping => self.log_start,
+            TieredPhase::Active | TieredPhase::Stopping | TieredPhase::Backfilling => self.log_start,
             TieredPhase::Starting | TieredPhase::Disabled | TieredPhase::Backup | TieredPhase::Restoring => {
                 self.log_start.max(LogStart(local.0))
             }
@@ -206,10 +218,16 @@ mod tests {
 
     #[test]
     fn the_local_start_counts_only_before_and_after_tiering() {
-        use TieredPhase::{Active, Backup, Disabled, Restoring, Starting, Stopping};
-        for (phase, expected) in
-            [(Starting, 20), (Active, 15), (Stopping, 15), (Disabled, 20), (Backup, 20), (Restoring, 20)]
-        {
+        use TieredPhase::{Active, Backfilling, Backup, Disabled, Restoring, Starting, Stopping};
+        for (phase, expected) in [
+            (Starting, 20),
+            (Active, 15),
+            (Stopping, 15),
+            (Backfilling, 15),
+            (Disabled, 20),
+            (Backup, 20),
+            (Restoring, 20),
+        ] {
             let state = TieredState { phase, objects: None, ..state() };
             assert_eq!(state.effective_start(LocalStart(20)), LogStart(expected), "{phase:?}");
             assert_eq!(state.effective_start(LocalStart(5)), LogStart(15), "{phase:?}");

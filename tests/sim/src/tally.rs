@@ -297,6 +297,8 @@ happenings! {
         ElectedWithoutMarkers,
         TieredRetentionApplied,
         TieringSwitchedOff,
+        /// An in-sync replica begins above the log start that a switch off has committed.
+        ReplicaBackfills,
         /// The bucket manager deleted an uncommitted object whose batches are in the chain.
         OrphanRemoved,
         /// An uncommitted object remained at the end, because it has other batches or ends above the tiered end.

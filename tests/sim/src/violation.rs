@@ -270,6 +270,8 @@ pub enum ViolationKind {
     LocalSegmentsKept,
     /// A partition of a consumer with long pauses gets no records, although its leader and the store are healthy.
     SlowConsumerStarved,
+    /// Switching tiered storage off has deleted records that an in-sync replica has on its volume.
+    SwitchDeletedLocalRecords,
     /// After the faults, a replica does not know a producer whose batches are in the bucket.
     ProducerStateLost,
     /// After the faults, the bucket contains an object that nothing needs.

@@ -87,6 +87,7 @@ SIMULATIONS = [
         "backups": histories("BACKUP_SEEDS", "backups::", 20, TWO_SLICES),
         "adoption": histories("ADOPTION_SEEDS", "tiered::a_cluster_on_restored_volumes", 2, Seeds(10_000, 100)),
         "slow-consumers": histories("SLOW_CONSUMER_SEEDS", "tiered::a_consumer_with_long_pauses", 2, Seeds(10_000, 100)),
+        "switches": histories("SWITCH_SEEDS", "tiered::replicas_that_begin_later", 2, Seeds(10_000, 200)),
         "quorum": histories("SEEDS", "--include-ignored quorum::", 4, ONE_SLICE),
         "groups": histories("GROUP_SEEDS", "groups::", 3, ONE_SLICE),
         "registry": histories("REGISTRY_SEEDS", "registry::", 2, ONE_SLICE),

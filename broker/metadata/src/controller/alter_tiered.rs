@@ -13,6 +13,7 @@ use tracing::warn;
 use super::partition_change::{Election, PartitionChange};
 use super::partition_updates::is_active;
 use super::{ControllerSettings, Decision, PlantedBug};
+use crate::image::switched_state;
 use crate::records::{RecordBody, TieredPartitionRecord};
 use crate::{BucketConflict, ConflictReason, Image, Record};
 
@@ -71,6 +72,10 @@ pub(super) fn decide(image: &Image, settings: &ControllerSettings, command: &Alt
         };
         let record = match &proposal.change {
             TieredChange::Commit(new) => match check_commit(settings, proposal, old, new) {
+                Ok(()) if new.phase == TieredPhase::Disabled => {
+                    records.extend(complete_reassignment(image, settings, key));
+                    Some(complete_switch_off(image, key, new))
+                }
                 Ok(()) => commit(key, old, new, has_conflict),
                 Err(reason) => {
                     let (topic_id, partition, leader) = (key.topic, key.partition, command.broker_id);
@@ -121,7 +126,7 @@ fn check_commit(
     old: &TieredState,
     new: &TieredState,
 ) -> Result<(), &'static str> {
-    use TieredPhase::{Active, Backup, Disabled, Starting, Stopping};
+    use TieredPhase::{Active, Backfilling, Backup, Disabled, Starting, Stopping};
     let require = |holds: bool, broken: &'static str| if holds { Ok(()) } else { Err(broken) };
     new.check()?;
     if settings.planted.has(PlantedBug::TieredVersionUnchecked) {
@@ -129,7 +134,13 @@ fn check_commit(
     }
     require(new.version == old.version + 1, "the version does not rise by one")?;
     require(
-        matches!((old.phase, new.phase), (Starting | Active, Active) | (Stopping, Disabled) | (Backup, Backup)),
+        matches!(
+            (old.phase, new.phase),
+            (Starting | Active, Active)
+                | (Stopping | Backfilling, Backfilling)
+                | (Backfilling, Disabled)
+                | (Backup, Backup)
+        ),
         "the phase is wrong",
     )?;
     require(new.log_start >= old.log_start, "the log start falls")?;
@@ -169,6 +180,21 @@ fn commit(key: TopicIdPartition, old: &TieredState, new: &TieredState, has_confl
     let changes_chain = has_new_head(old, new) || new.generation != old.generation;
     let next = if has_conflict && changes_chain { old.starting_at(new.log_start) } else { *new };
     (next != *old).then(|| TieredPartitionRecord::new(key, &TieredState { version: old.version + 1, ..next }).into())
+}
+
+/// The record of a partition whose replicas are all complete. The topic may have been switched on again meanwhile.
+fn complete_switch_off(image: &Image, key: TopicIdPartition, disabled: &TieredState) -> Record {
+    let is_enabled = image.topic_by_id(key.topic).is_some_and(|topic| topic.is_tiering_enabled());
+    let starting = TieredState { version: disabled.version, ..switched_state(Some(disabled), TieredPhase::Starting) };
+    TieredPartitionRecord::new(key, if is_enabled { &starting } else { disabled }).into()
+}
+
+/// Completes a reassignment that has waited only for the end of the switch.
+fn complete_reassignment(image: &Image, settings: &ControllerSettings, key: TopicIdPartition) -> Option<Record> {
+    let partition = image.partition(key).filter(|partition| partition.is_reassigning())?;
+    let mut change = PartitionChange::new(settings, image.topic_by_id(key.topic)?, key, partition);
+    change.may_remove_replicas = true;
+    change.build(|broker| is_active(image, broker))
 }
 
 fn hand_over(image: &Image, settings: &ControllerSettings, key: TopicIdPartition, to: BrokerId) -> Option<Record> {

@@ -70,6 +70,8 @@ pub(super) struct PartitionChange<'a> {
     /// The election no longer waits for replicas that may return with more records. They must not truncate these records, so
     /// the election does not count for [`PartitionImage::unclean_epoch`].
     pub(super) skips_replicas: bool,
+    /// False while the partition leaves tiered storage, because any replica may then have the only copy of its oldest records.
+    pub(super) may_remove_replicas: bool,
     elr: Vec<BrokerId>,
     is_unclean: bool,
 }
@@ -103,6 +105,7 @@ impl<'a> PartitionChange<'a> {
             doubted: partition.doubted.to_vec(),
             elr: partition.elr.clone(),
             skips_replicas: false,
+            may_remove_replicas: topic.tiered(key.partition).is_none_or(|state| !state.phase.is_switching_off()),
             is_unclean: false,
         }
     }
@@ -177,6 +180,7 @@ impl<'a> PartitionChange<'a> {
         let replicas: Vec<BrokerId> = self.replicas.iter().copied().filter(stays).collect();
         let in_sync = |brokers: &[BrokerId]| brokers.iter().all(|broker| isr.contains(broker));
         let complete = !isr.is_empty()
+            && (self.may_remove_replicas || self.removing.is_empty())
             && in_sync(&self.adding)
             && (self.adding.len() >= self.removing.len() || in_sync(&replicas));
         let complete =

@@ -55,6 +55,17 @@ pub(crate) fn switched_state(old: Option<&TieredState>, phase: TieredPhase) -> T
     }
 }
 
+/// The state after `remote.storage.enable` has changed. A partition that is leaving tiered storage completes that first, since
+/// its replicas need the same log start either way. It begins again afterwards if the setting is true by then.
+fn state_after_switch(old: Option<&TieredState>, is_enabled: bool) -> TieredState {
+    match old {
+        Some(old) if old.phase.is_switching_off() => *old,
+        _ if is_enabled => switched_state(old, TieredPhase::Starting),
+        Some(active) if active.phase == TieredPhase::Active => switched_state(old, TieredPhase::Stopping),
+        _ => switched_state(old, TieredPhase::Disabled),
+    }
+}
+
 impl TopicImage {
     /// The tiered state of a partition; `None` if the partition was never tiered or backed up.
     pub fn tiered(&self, partition: i32) -> Option<&Arc<TieredState>> {
@@ -67,22 +78,28 @@ impl TopicImage {
         states.zip(0..).map(move |(state, partition)| (TopicIdPartition { topic, partition }, state))
     }
 
-    /// Whether `remote.storage.enable` is true. All partitions are switched together with the setting.
+    /// Whether `remote.storage.enable` is true. A partition follows the setting at once, unless it is leaving tiered storage.
     pub(crate) fn is_tiering_enabled(&self) -> bool {
-        self.tiered(0).is_some_and(|state| matches!(state.phase, TieredPhase::Starting | TieredPhase::Active))
+        self.tiered(0).is_some_and(|state| {
+            state.phase.is_switched_on()
+                || (state.phase.is_switching_off() && self.is_set_to_true("remote.storage.enable"))
+        })
     }
 
     /// Whether the records of all partitions are uploaded, either as tiered records or as a backup.
     pub fn is_protected(&self) -> bool {
-        use TieredPhase::{Active, Backup, Restoring, Starting};
         !self.is_copy_disabled()
             && self.tiered_count() == self.partitions.len()
-            && self.tiered_partitions().all(|(_, state)| matches!(state.phase, Starting | Active | Backup | Restoring))
+            && self.tiered_partitions().all(|(_, state)| state.phase.is_switched_on() || state.phase.is_backup())
     }
 
     /// Whether `remote.log.copy.disable` is true. Brokers have no default for this setting.
     pub fn is_copy_disabled(&self) -> bool {
-        self.overrides.get("remote.log.copy.disable").is_some_and(|value| value.trim().eq_ignore_ascii_case("true"))
+        self.is_set_to_true("remote.log.copy.disable")
+    }
+
+    fn is_set_to_true(&self, setting: &str) -> bool {
+        self.overrides.get(setting).is_some_and(|value| value.trim().eq_ignore_ascii_case("true"))
     }
 
     /// Number of partitions whose replicas have yet to download their backup.
@@ -154,9 +171,8 @@ impl Image {
 
     pub(super) fn switch_tiering(&mut self, record: &TieredTopicRecord) -> Result<(), ApplyError> {
         let topic = self.topic_of(&record.topic_id)?;
-        let phase = if record.is_enabled { TieredPhase::Starting } else { TieredPhase::Stopping };
         let switched = (0..topic.partitions.len() as i32)
-            .map(|partition| switched_state(topic.tiered(partition).map(Arc::as_ref), phase));
+            .map(|partition| state_after_switch(topic.tiered(partition).map(Arc::as_ref), record.is_enabled));
         self.set_tiered_states(topic.id, 0, switched);
         Ok(())
     }

@@ -14,7 +14,7 @@ pub struct TieredPartitionRecord {
     /// The index, from 0.
     #[prost(int32, tag = "2")]
     pub partition: i32,
-    /// 1 starting, 2 active, 3 stopping, 4 disabled, 5 backup, 6 restoring.
+    /// 1 starting, 2 active, 3 stopping, 4 disabled, 5 backup, 6 restoring, 7 backfilling.
     #[prost(int32, tag = "3")]
     pub phase: i32,
     #[prost(uint32, tag = "4")]
@@ -77,6 +77,7 @@ impl TieredPartitionRecord {
                 TieredPhase::Disabled => 4,
                 TieredPhase::Backup => 5,
                 TieredPhase::Restoring => 6,
+                TieredPhase::Backfilling => 7,
             },
             generation: state.generation,
             version: state.version,
@@ -102,6 +103,7 @@ impl TieredPartitionRecord {
             4 => TieredPhase::Disabled,
             5 => TieredPhase::Backup,
             6 => TieredPhase::Restoring,
+            7 => TieredPhase::Backfilling,
             _ => return Err("the phase is unknown"),
         };
         let objects = match (&self.head, &self.oldest) {

@@ -13,7 +13,9 @@ use crate::planted::PlantedBug;
 /// The log start that survives a restart.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct StoredLogStart {
-    offset: Offset,
+    pub(super) offset: Offset,
+    /// The recovery point that the same checkpoints contain; 0 if it is unknown.
+    pub(super) recovery_point: Offset,
     /// Whether checkpoints were requested and are not written yet.
     is_requested: bool,
     /// Whether the next fetch waits for them.
@@ -22,7 +24,7 @@ pub(super) struct StoredLogStart {
 
 impl StoredLogStart {
     pub(super) fn new(offset: Offset) -> Self {
-        Self { offset, is_requested: false, is_awaited: false }
+        Self { offset, recovery_point: 0, is_requested: false, is_awaited: false }
     }
 }
 
@@ -32,12 +34,17 @@ impl StoredLogStart {
 pub struct CheckpointTicket {
     truncation_checkpoints: u64,
     log_start: Offset,
+    recovery_point: Offset,
 }
 
 impl Partition {
     /// To be called for [`PartitionEffect::Checkpoint`], before the offsets are read.
     pub fn start_checkpoint(&self) -> CheckpointTicket {
-        CheckpointTicket { truncation_checkpoints: self.truncation_checkpoints, log_start: self.log.local_start().0 }
+        CheckpointTicket {
+            truncation_checkpoints: self.truncation_checkpoints,
+            log_start: self.log.local_start().0,
+            recovery_point: self.checkpointed_recovery_point(),
+        }
     }
 
     /// Reports that the checkpoints are durable. A truncation after their start has requested its own. If the log
@@ -47,7 +54,8 @@ impl Partition {
             return None;
         }
         self.checkpoint_due = false;
-        let before = std::mem::replace(&mut self.stored_start, StoredLogStart::new(ticket.log_start));
+        let stored = StoredLogStart { recovery_point: ticket.recovery_point, ..StoredLogStart::new(ticket.log_start) };
+        let before = std::mem::replace(&mut self.stored_start, stored);
         self.request_checkpoint(false, before.is_awaited)
     }
 

@@ -24,6 +24,9 @@ pub struct MaintenanceJob {
     tiered_log_start: Option<Offset>,
     /// See [`Partition::local_deletion_limit`].
     local_deletion_limit: Offset,
+    /// [`Partition::backfill_start`], once the checkpoints allow it.
+    #[cfg(not(test))]
+    backfill_start: Option<Offset>,
     /// Whether the replica neither leads nor follows.
     #[cfg(not(test))]
     is_idle: bool,
@@ -93,6 +96,16 @@ impl MaintenanceJob {
             return Ok(None);
         }
         self.log.continue_local_deletion(deletion)
+    }
+
+    /// Lowers the local start to [`Partition::backfill_start`], if [`Partition::has_checkpointed_local_start`] holds. The
+    /// checkpoints have to be written afterwards. Blocks.
+    ///
+    /// # Errors
+    /// Fails if the log is read-only, or on an I/O error.
+    #[cfg(not(test))]
+    pub fn start_backfill(&mut self) -> Result<(), LogError> {
+        self.backfill_start.map_or(Ok(()), |start| self.log.lower_local_start(start))
     }
 
     /// See [`odradek_log::Log::retention_due_ms`]. May block.
@@ -254,6 +267,8 @@ impl Partition {
             high_watermark: self.high_watermark,
             tiered_log_start: self.tiered().map(|_| self.log_start_offset()),
             local_deletion_limit: self.local_deletion_limit(),
+            #[cfg(not(test))]
+            backfill_start: self.backfill_start().filter(|_| self.has_checkpointed_local_start()),
             #[cfg(not(test))]
             is_idle: matches!(self.role, Role::Idle),
             planted: self.planted,

@@ -133,6 +133,25 @@ impl Partition {
             if is_uploaded && !self.has_removals_above_tiered_end() { state.tiered_end() } else { state.log_start.0 };
         limit.min(self.high_watermark)
     }
+
+    /// The offset to which the local start has to be lowered, because the partition is leaving tiered storage.
+    pub fn backfill_start(&self) -> Option<Offset> {
+        let is_backfilling = self.tiered_state().is_some_and(|state| state.phase == TieredPhase::Backfilling);
+        Some(self.log_start_offset()).filter(|start| is_backfilling && *start < self.local_start().0)
+    }
+
+    /// Whether the checkpoints contain the local start, and a recovery point that is at least as high. Only then may the local
+    /// start be lowered.
+    pub fn has_checkpointed_local_start(&self) -> bool {
+        let start = self.local_start().0;
+        self.stored_start.offset == start && self.stored_start.recovery_point >= start
+    }
+
+    /// The local start that this replica has at the latest after a restart. It is higher than the current one after a backfill has
+    /// begun, until the checkpoints are written.
+    pub fn durable_local_start(&self) -> Offset {
+        self.local_start().0.max(self.stored_start.offset)
+    }
 }
 
 // === impl Partition: what the log lacks ===

@@ -9,7 +9,13 @@ impl Replica {
     /// Answers a ReadReplica request. Blocks.
     pub(crate) fn answer_read(&self, offset: Offset, verify_only: bool) -> ReadReplicaResponse {
         let epochs = self.lock().leader_epochs();
-        repair_steps::answer_read(Some((self.reader.clone(), epochs)), offset, verify_only)
+        let response = repair_steps::answer_read(Some((self.reader.clone(), epochs)), offset, verify_only);
+        let Some(facts) = self.tiered_facts() else { return response };
+        ReadReplicaResponse {
+            tiered_generation: facts.state.generation.into(),
+            intact_start: facts.intact_start,
+            ..response
+        }
     }
 
     /// See [`odradek_log::LogReader::retire_cut_files`]. Blocks.

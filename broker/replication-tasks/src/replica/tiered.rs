@@ -5,8 +5,8 @@ use std::sync::Arc;
 use odradek_log::{LeaderEpochs, LogError, LogReader, ReadError};
 use odradek_model::{LeaderEpoch, LocalStart, Offset, TieredState, Timestamp};
 use odradek_partition::{
-    DownloadJob, DownloadStep, DownloadedObject, FetchPlan, FollowError, HeadState, PartitionEffect, RestoreError,
-    RestoreJob, RestoreStep, TieredRestart,
+    DownloadJob, DownloadStep, DownloadedObject, FetchPlan, FollowError, HeadState, MaintenanceJob, Partition,
+    PartitionEffect, RestoreError, RestoreJob, RestoreStep, TieredRestart,
 };
 use odradek_wire::ErrorCode;
 use odradek_wire::private::{ReadTieredStateResponse, TieredEpoch};
@@ -28,6 +28,10 @@ pub struct TieredFacts {
     pub needs_head: bool,
     /// The first offset on this volume.
     pub local_start: LocalStart,
+    /// The offset from which this volume has all records, even after a restart.
+    pub intact_start: Offset,
+    /// Whether the replica waits for [`Replica::start_backfill`].
+    pub needs_backfill: bool,
     /// Records below this offset are committed.
     pub high_watermark: Offset,
     /// All transactions below this offset are decided.
@@ -70,6 +74,12 @@ impl Replica {
             leader_epoch: partition.leadership().map(|led| led.leader_epoch),
             needs_head: partition.needs_head(),
             local_start: partition.local_start(),
+            intact_start: self
+                .reader
+                .damage()
+                .iter()
+                .fold(partition.durable_local_start(), |start, damage| start.max(damage.offsets.end)),
+            needs_backfill: partition.backfill_start().is_some(),
             high_watermark: partition.high_watermark(),
             last_stable_offset: partition.last_stable_offset(),
             log_end: partition.log_end_offset(),
@@ -117,6 +127,21 @@ impl Replica {
         let sealed = self.borrow_log(|job| job.seal_uploaded(now_ms));
         self.mark_changed();
         sealed.unwrap_or(Ok(()))
+    }
+
+    /// Lowers the local start to the log start after tiered storage was switched off, so that a repair copies the records in
+    /// between. If the checkpoints are too old for that, it only requests new ones, and the call has to be repeated. Blocks.
+    ///
+    /// # Errors
+    /// Fails if the log is read-only, or on an I/O error.
+    pub fn start_backfill(self: &Arc<Self>) -> Result<(), LogError> {
+        if !self.inspect(Partition::has_checkpointed_local_start) {
+            self.flush();
+        }
+        let started = self.borrow_log(MaintenanceJob::start_backfill);
+        self.mark_changed();
+        self.execute(vec![PartitionEffect::Checkpoint]);
+        started.unwrap_or(Ok(()))
     }
 
     fn run_local_deletion(self: &Arc<Self>, offset: Offset, now_ms: Timestamp) -> Result<(), LogError> {

@@ -10,9 +10,11 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use odradek_log::{LogDamage, LogError, RewriteProgress, SegmentRepair};
+use odradek_log::{DamageKind, LogDamage, LogError, LogReader, RewriteProgress, SegmentRepair};
 use odradek_metadata::Image;
-use odradek_model::{BrokerId, LeaderEpoch, Offset, PartitionEpoch, TopicIdPartition, TopicName, TopicPartition};
+use odradek_model::{
+    BrokerId, LeaderEpoch, Offset, PartitionEpoch, TieredPhase, TopicIdPartition, TopicName, TopicPartition,
+};
 use odradek_partition::Partition;
 
 use super::port::{LocalReplicas, ReplicaHandle};
@@ -72,7 +74,7 @@ pub enum RepairAction {
     ReplaceLog(PartitionEpoch),
     /// The repair has ended. Drop the unfinished segment.
     End {
-        /// False if the replica no longer exists on this broker.
+        /// False if the replica no longer exists on this broker, or was not damaged.
         is_repaired: bool,
         /// Whether the directories that [`Self::ReplaceLog`] has kept have to be deleted now.
         has_old_directories: bool,
@@ -123,6 +125,8 @@ impl ReplicaSnapshot {
 struct RepairEntry {
     repair: ReplicaRepair,
     shown: DamagedReplica,
+    /// Whether the repair copies records after tiered storage was switched off. That is no damage, unless it meets an obstacle.
+    is_backfill: bool,
     /// Outlives the replica, whose log may be replaced.
     last_fetch_epoch: LeaderEpoch,
     /// The basis of the action that is being executed.
@@ -215,8 +219,15 @@ impl Repairs {
     fn add(&mut self, broker: &impl LocalReplicas, key: TopicIdPartition, reason: &str, is_copying: bool) {
         let (image, now) = (broker.applied_image(), broker.now());
         let Some(topic) = image.topic_by_id(key.topic) else { return };
+        let is_backfill = !is_copying
+            && image.tiered(key).is_some_and(|state| state.phase == TieredPhase::Backfilling)
+            && broker.find_replica(key).is_some_and(|replica| has_only_missing_records(replica.reader()));
         self.entries.entry(key).or_insert_with(|| {
-            let repair = if is_copying { ReplicaRepair::copying(now) } else { ReplicaRepair::new(now) };
+            let repair = match (is_copying, is_backfill) {
+                (true, _) => ReplicaRepair::copying(now),
+                (false, true) => ReplicaRepair::backfilling(now),
+                (false, false) => ReplicaRepair::new(now),
+            };
             let shown = DamagedReplica {
                 topic: topic.name.clone(),
                 partition: key.partition,
@@ -226,7 +237,7 @@ impl Repairs {
                 state: repair.state(),
                 obstacle: String::new(),
             };
-            RepairEntry { repair, shown, last_fetch_epoch: -1, running: None, volume_error: None }
+            RepairEntry { repair, shown, is_backfill, last_fetch_epoch: -1, running: None, volume_error: None }
         });
     }
 
@@ -262,7 +273,9 @@ impl Repairs {
             let Some(replica) = broker.find_replica(*key) else { continue };
             limit_fetching(broker, &replica, entry.repair.max_fetch_epoch(&facts));
         }
-        RepairReport { damaged: self.entries.values().map(|entry| entry.shown.clone()).collect(), to_report }
+        let damaged =
+            self.entries.values().filter(|entry| !entry.is_backfill || entry.shown.state != RepairState::Repairing);
+        RepairReport { damaged: damaged.map(|entry| entry.shown.clone()).collect(), to_report }
     }
 
     /// The next action for one repair. Unless it is to wait or to end, [`Self::complete`] has to follow.
@@ -309,7 +322,9 @@ impl Repairs {
 
     /// Ends the repair of a replica that is intact or gone.
     fn end(&mut self, broker: &mut impl LocalReplicas, key: TopicIdPartition) -> RepairAction {
-        let has_old_directories = self.entries.remove(&key).is_some_and(|entry| entry.repair.is_copying());
+        let entry = self.entries.remove(&key);
+        let has_old_directories = entry.as_ref().is_some_and(|entry| entry.repair.is_copying());
+        let is_backfill = entry.is_some_and(|entry| entry.is_backfill);
         let replica = broker.find_replica(key);
         if let Some(replica) = &replica {
             limit_fetching(broker, replica, LeaderEpoch::MAX);
@@ -317,8 +332,13 @@ impl Repairs {
         }
         // Damage that was found since the last step has not got an entry of its own.
         self.seen_events = None;
-        RepairAction::End { is_repaired: replica.is_some(), has_old_directories }
+        RepairAction::End { is_repaired: replica.is_some() && !is_backfill, has_old_directories }
     }
+}
+
+/// Whether a backfill explains all damage of the log. After a restart, the records that it has yet to copy count as missing.
+fn has_only_missing_records(log: &LogReader) -> bool {
+    log.damage().iter().all(|damage| matches!(damage.kind, DamageKind::NotCopied | DamageKind::Missing))
 }
 
 fn limit_fetching<B: LocalReplicas>(broker: &mut B, replica: &Arc<B::Replica>, max_epoch: LeaderEpoch) {

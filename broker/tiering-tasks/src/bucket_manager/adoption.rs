@@ -180,9 +180,9 @@ fn check_backups(own: &Image, lost: &Image, has_backups: bool) -> Result<(), Str
         // All partitions become tiered together, but each has its own generation.
         let became_tiered = (0..topic.partitions.len() as i32).any(|partition| {
             let key = TopicIdPartition { topic: topic.id, partition };
-            backup_generation(own, key, has_backups).zip(lost.tiered(key)).is_some_and(|(generation, lost)| {
-                matches!(lost.phase, TieredPhase::Starting | TieredPhase::Active) && lost.generation > generation
-            })
+            backup_generation(own, key, has_backups)
+                .zip(lost.tiered(key))
+                .is_some_and(|(generation, lost)| lost.phase.is_switched_on() && lost.generation > generation)
         });
         if became_tiered {
             let name = &topic.name;
@@ -198,11 +198,11 @@ fn check_backups(own: &Image, lost: &Image, has_backups: bool) -> Result<(), Str
 
 /// The generation of a partition that has a backup, or gets one after the conflict.
 fn backup_generation(image: &Image, key: TopicIdPartition, has_backups: bool) -> Option<u32> {
-    use TieredPhase::{Active, Backup, Disabled, Restoring, Starting, Stopping};
+    use TieredPhase::{Active, Backfilling, Backup, Disabled, Restoring, Starting, Stopping};
     let (phase, generation) = image.tiered(key).map_or((Disabled, 0), |state| (state.phase, state.generation));
     let gets_backup = match phase {
         Backup => true,
-        Stopping | Disabled => has_backups && image.partition(key).is_some(),
+        Stopping | Backfilling | Disabled => has_backups && image.partition(key).is_some(),
         Starting | Active | Restoring => false,
     };
     gets_backup.then_some(generation)

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use odradek_model::{LeaderEpoch, ObjectEntry, ObjectName, Offset, TieredState, TopicIdPartition};
 use odradek_tiering::Footer;
 use odradek_tiering::keys::object_key;
-use odradek_tiering::upload::{MissingRecords, UploadPlan, Verdict};
+use odradek_tiering::upload::{MissingRecords, ReplicaAnswer, Survey, UploadPlan, Verdict};
 use tokio_util::sync::CancellationToken;
 
 use super::{Confirmation, Leadership, Scheduler};
@@ -45,6 +45,12 @@ pub(super) enum JobResult {
         missing: MissingRecords,
         verdict: Verdict,
     },
+    Surveyed {
+        epoch: LeaderEpoch,
+        survey: Survey,
+        answers: Option<Vec<ReplicaAnswer>>,
+    },
+    BackfillAttempted,
     ObjectChecked {
         readable: Range<Offset>,
     },
@@ -100,6 +106,13 @@ impl Scheduler {
                 }
                 self.queues.inquiries.finish(key, gives_up, now);
             }
+            JobResult::Surveyed { epoch, survey, answers } => {
+                let found = self.leadership(key, epoch).zip(answers);
+                let goes_on = found.is_some_and(|(known, answers)| known.leader.conclude_survey(&survey, &answers));
+                self.queues.surveys.finish(key, goes_on, now);
+            }
+            // If the replica needs no further attempt, its visit ends the back-off.
+            JobResult::BackfillAttempted => self.queues.backfills.finish(key, false, now),
             JobResult::ObjectChecked { readable } => {
                 let kept = self.tracked.get_mut(&key).and_then(|tracked| tracked.last_copies.as_mut());
                 if let Some(kept) = kept.filter(|kept| readable.contains(&kept.start)) {

@@ -19,15 +19,15 @@ use crate::uploads::Build;
 use crate::{chain, inquiry, restore};
 
 /// A replica as one visit sees it.
-struct Visit {
-    key: TopicIdPartition,
-    replica: Arc<Replica>,
-    facts: TieredFacts,
+pub(super) struct Visit {
+    pub(super) key: TopicIdPartition,
+    pub(super) replica: Arc<Replica>,
+    pub(super) facts: TieredFacts,
     settings: Arc<TopicSettings>,
     /// The segments and the bytes above the tiered end are read only for a tiered partition.
     segments: Vec<SegmentSpan>,
     pending_bytes: u64,
-    now: MonotonicTime,
+    pub(super) now: MonotonicTime,
     now_ms: Timestamp,
 }
 
@@ -47,6 +47,7 @@ impl Scheduler {
         let local_due_ms = self.delete_segments(&visit, &mut tracked);
         let steps = self.lead(&visit, &mut tracked);
         self.start_searches(&visit, &steps);
+        self.continue_switch(&visit, &steps);
         if let Some(plan) = self.queues.builds.admit(key, steps.upload, visit.now) {
             self.start_build(&visit, tracked.leadership.as_ref().expect("only a leader plans an upload"), plan);
         }
@@ -162,6 +163,7 @@ impl Scheduler {
             settings: &visit.settings,
             rules: &self.rules,
             local_start: facts.local_start,
+            intact_start: facts.intact_start,
             high_watermark: facts.high_watermark,
             last_stable_offset: facts.last_stable_offset,
             removal_offset: facts.removal_offset,
@@ -260,6 +262,13 @@ impl Scheduler {
             Some(format!(
                 "uploads are blocked, because {missing}; start the brokers of all its replicas, or restore or \
                  delete these records"
+            ))
+        } else if let Some(broker) = steps.switch_waits_for {
+            Some(format!(
+                "switching tiered storage off waits until the replica on broker {broker} is in sync and has all records \
+                 from offset {}; the partition is neither compacted nor uploaded meanwhile; if that broker is down, \
+                 start it, or move the partition to another one",
+                facts.state.log_start.0
             ))
         } else if tracked.leadership.as_ref().is_some_and(|leadership| leadership.has_chain_vanished) {
             Some(format!(

@@ -66,7 +66,7 @@ impl FlushStage {
 /// recovery point still holds for its other partitions.
 pub fn flushed_end(topic: &TopicImage, partition: i32) -> Option<Offset> {
     let state = topic.tiered(partition)?;
-    let uploads = matches!(state.phase, TieredPhase::Starting | TieredPhase::Active | TieredPhase::Backup);
+    let uploads = state.phase.is_switched_on() || state.phase == TieredPhase::Backup;
     (uploads && !topic.is_copy_disabled()).then(|| state.tiered_end())
 }
 

@@ -3,7 +3,7 @@
 
 mod backup;
 
-use odradek_model::BrokerId;
+use odradek_model::LogStart;
 
 use super::*;
 
@@ -67,6 +67,7 @@ impl Fixture {
             settings: &self.settings,
             rules: &self.rules,
             local_start: LocalStart(start),
+            intact_start: start,
             high_watermark: end,
             last_stable_offset: self.stable,
             removal_offset: self.removal_offset,
@@ -143,13 +144,17 @@ impl Fixture {
 
 #[test]
 fn a_switch_settles_at_the_local_start_even_during_a_conflict() {
-    for (phase, settled) in
-        [(TieredPhase::Starting, TieredPhase::Active), (TieredPhase::Stopping, TieredPhase::Disabled)]
-    {
+    use TieredPhase::{Active, Backfilling, Disabled, Starting, Stopping};
+    for phases in [&[Starting, Active][..], &[Stopping, Backfilling, Disabled]] {
         let mut fixture = Fixture::new(&[40, 500]);
-        (fixture.state.phase, fixture.rules.has_conflict) = (phase, true);
-        fixture.commit();
-        assert_eq!((fixture.state.phase, fixture.state.log_start), (settled, LogStart(40)));
+        (fixture.state.phase, fixture.rules.has_conflict) = (phases[0], true);
+        for phase in &phases[1..] {
+            if let Some(survey) = fixture.visit().survey {
+                assert!(fixture.leader.conclude_survey(&survey, &[]));
+            }
+            fixture.commit();
+            assert_eq!((fixture.state.phase, fixture.state.log_start), (*phase, LogStart(40)));
+        }
         assert_eq!(fixture.proposed(), None);
     }
 }

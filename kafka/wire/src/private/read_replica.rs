@@ -44,4 +44,10 @@ pub struct ReadReplicaResponse {
     /// The offset up to which this replica has compacted its log; 0 if it has not.
     #[wire(versions = "0+", tag = 0, tagged = "0+")]
     pub compacted_end: i64,
+    /// The generation of the tiered state that this replica has applied; 0 if it has none, or is offline.
+    #[wire(versions = "0+", tag = 1, tagged = "0+")]
+    pub tiered_generation: i64,
+    /// The offset from which the volume has all records, even after a restart. It is set only with `tiered_generation`.
+    #[wire(versions = "0+", tag = 2, tagged = "0+")]
+    pub intact_start: i64,
 }

@@ -521,6 +521,7 @@ impl World {
         let has_another = |isr: &[BrokerId]| !isr.contains(&broker) || isr.iter().any(is_safe);
         self.is_quiet()
             && !self.has_unrepaired_log()
+            && !self.is_switching_off()
             // The controller's decisions about fenced brokers are committed too.
             && self.controller().and_then(|id| self.machines[id].process.as_ref()).is_some_and(|process| {
                 let member = process.member();

@@ -332,7 +332,7 @@ impl World {
                     Client::Administrator(_) | Client::Queue(_) => {}
                 }
             }
-            if waited <= SCRUBBING_MS && self.has_unrepaired_log() {
+            if waited <= SCRUBBING_MS && (self.has_unrepaired_log() || self.is_switching_off()) {
                 continue;
             }
             let Err(Violation { kind, reason: missing }) = self.check_recovered() else {

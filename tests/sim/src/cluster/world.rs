@@ -499,6 +499,7 @@ impl World {
         if left.is_none() && kept.is_none() {
             return;
         }
+        self.note_expired_records(key, start);
         self.sim.check(self.oracle.records.log_start_raised(key, start, (left, kept)));
     }
 

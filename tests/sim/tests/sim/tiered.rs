@@ -9,13 +9,13 @@ use odradek_sim::Happening;
 use odradek_sim::ViolationKind::{
     AdoptionIncomplete, DeletedBeforeUpload, FalseOutOfRange, FormerLeaderCommitted, HeadBelowRemovalOffset, JobLost,
     LeaderBelowTieredEnd, LiveObjectDeleted, LiveObjectMissing, LogStartRoseWithoutReason, ObjectDeletedEarly,
-    ProducerStateLost, SlowConsumerStarved, SnapshotIncomplete, TieredOutcomeDiffers, TieredRecordsDiffer,
-    TieredStateWentBack, TieredTransactionOpen, UnprovenOrphanDeleted, UploadedRecordUnreadable, UploadsStuck,
-    WrongQueueCounts,
+    ProducerStateLost, SlowConsumerStarved, SnapshotIncomplete, SwitchDeletedLocalRecords, TieredOutcomeDiffers,
+    TieredRecordsDiffer, TieredStateWentBack, TieredTransactionOpen, UnprovenOrphanDeleted, UploadedRecordUnreadable,
+    UploadsStuck, WrongQueueCounts,
 };
 use odradek_sim::cluster::Emphasis::{Calm, Churn, Elections};
 use odradek_sim::cluster::Planted::{Controller, Partition, Server, Tiering};
-use odradek_sim::cluster::TieredWorkload::{Compacted, Queue, Records, Transactions};
+use odradek_sim::cluster::TieredWorkload::{Compacted, Queue, Records, Switches, Transactions};
 use odradek_sim::cluster::{
     Emphasis, LocalRetention, Planted, Profile, QueueProfile, TieredProfile, TieredWorkload, run,
 };
@@ -66,6 +66,12 @@ fn a_consumer_with_long_pauses_advances_in_a_remote_partition_beside_a_local_one
     check_all(("ODRADEK_SLOW_CONSUMER_SEEDS", 3), with_slow_consumer, run, &[&[Happening::SlowConsumerAdvanced]]);
 }
 
+#[test]
+fn replicas_that_begin_later_than_others_copy_their_records_when_tiered_storage_is_switched_off() {
+    let expected = [Happening::ReplicaBackfills, Happening::TieringSwitchedOff];
+    check_all(("ODRADEK_SWITCH_SEEDS", 3), with_switches, run, &[&expected]);
+}
+
 /// A history in which only the network and the store fail, and nothing deletes records. `adjust` adds what a bug needs.
 fn quiet(
     seed: u64,
@@ -109,6 +115,11 @@ fn with_retention(seed: u64) -> Profile {
 
 fn with_new_replicas(seed: u64) -> Profile {
     quiet(seed, Records, Churn, |tiered| tiered)
+}
+
+/// New replicas begin at the tiered end, while the others keep some uploaded records.
+fn with_switches(seed: u64) -> Profile {
+    quiet(seed, Switches, Churn, |tiered| TieredProfile { local_retention: LocalRetention::Bytes(6_000), ..tiered })
 }
 
 fn with_lost_proposals(seed: u64) -> Profile {
@@ -179,6 +190,8 @@ const SEARCHES: &[Search] = &[
     (Tiering(TieringBug::AbortedMissingFromFooter), with_small_objects, &[TieredOutcomeDiffers]),
     (Tiering(TieringBug::ProposalNotRepeated), with_lost_proposals, &[UploadsStuck]),
     (Tiering(TieringBug::ChainContinuedBelowRemovalOffset), with_compaction, &[HeadBelowRemovalOffset]),
+    (Tiering(TieringBug::SwitchIgnoresFollowers), with_switches, &[SwitchDeletedLocalRecords]),
+    (Tiering(TieringBug::DisabledBeforeBackfill), with_switches, &[LogStartRoseWithoutReason]),
     (Tiering(TieringBug::RepeatedLoadNotAwaited), with_slow_consumer, &[SlowConsumerStarved]),
     (Tiering(TieringBug::DeletesByLiveMetadata), with_retention, &[ObjectDeletedEarly, SnapshotIncomplete]),
     (Tiering(TieringBug::DeletesByUnreadableList), with_deposed_leaders, &[LiveObjectDeleted]),

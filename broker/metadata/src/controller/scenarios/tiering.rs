@@ -3,7 +3,7 @@
 
 mod backups;
 
-use odradek_model::TieredPhase::{Active, Disabled, Starting, Stopping};
+use odradek_model::TieredPhase::{Active, Backfilling, Disabled, Starting, Stopping};
 use odradek_model::{
     LogStart, ObjectEntry, ObjectName, SnapshotName, TIERED_STORAGE_ENABLE, TieredObjects, TieredState,
 };
@@ -130,9 +130,27 @@ fn each_switch_skips_a_generation_and_keeps_the_log_start() {
     cluster.grow_to(3);
     assert_eq!(states(&cluster), [(Stopping, 4, 5), (Stopping, 3, 0)]);
     assert!(!cluster.commit(&TieredState { phase: Active, ..cluster.tiered() }));
-    assert!(cluster.commit(&TieredState { phase: Disabled, log_start: LogStart(8), ..cluster.tiered() }));
+    assert!(!cluster.commit(&TieredState { phase: Disabled, ..cluster.tiered() }));
+    assert!(cluster.commit(&TieredState { phase: Backfilling, log_start: LogStart(8), ..cluster.tiered() }));
     cluster.alter("t", ENABLE, Some("true")).expect("switched on");
-    assert_eq!(states(&cluster), [(Starting, 6, 8), (Starting, 5, 0), (Starting, 2, 0)]);
+    assert_eq!(states(&cluster), [(Backfilling, 4, 8), (Stopping, 3, 0), (Starting, 2, 0)]);
+    assert!(cluster.commit(&TieredState { phase: Disabled, ..cluster.tiered() }));
+    assert_eq!(states(&cluster), [(Starting, 6, 8), (Stopping, 3, 0), (Starting, 2, 0)]);
+    cluster.alter("t", ENABLE, None).expect("switched off");
+    assert_eq!(states(&cluster), [(Disabled, 8, 8), (Stopping, 3, 0), (Disabled, 4, 0)]);
+}
+
+#[test]
+fn a_reassignment_removes_no_replica_before_a_switch_off_is_complete() {
+    let mut cluster = with_object();
+    cluster.alter("t", "remote.log.delete.on.disable", Some("true")).expect("altered");
+    cluster.alter("t", ENABLE, None).expect("switched off");
+    cluster.reassign("t", Some(&[1, 2])).expect("accepted");
+    for phase in [Backfilling, Disabled] {
+        assert_eq!(cluster.partition("t", 0).replicas.len(), 3);
+        assert!(cluster.commit(&TieredState { phase, ..cluster.tiered() }));
+    }
+    assert_eq!(cluster.partition("t", 0).replicas.len(), 2);
 }
 
 #[test]

@@ -203,7 +203,9 @@ impl ClusterHistory {
             return Ok(());
         };
         let state: Option<TieredState> = self.image.tiered(key).map(|state| **state);
-        let uploads = state.is_some_and(|state| !matches!(state.phase, TieredPhase::Stopping | TieredPhase::Disabled));
+        let uploads = state.is_some_and(|state| {
+            !matches!(state.phase, TieredPhase::Stopping | TieredPhase::Backfilling | TieredPhase::Disabled)
+        });
         history.restored = Some(RestoredPartition { state, is_protected: uploads && !topic.is_copy_disabled() });
         if partition.leader_epoch <= history.highest_epoch {
             let (epoch, highest) = (partition.leader_epoch, history.highest_epoch);

@@ -77,6 +77,8 @@ pub(in crate::cluster) struct TieredPartition {
     pub(in crate::cluster) state: Option<TieredState>,
     /// The highest log start that DeleteRecords or a leader's retention has asked for.
     pub(in crate::cluster) requested_start: Offset,
+    /// The highest log start that ordinary retention has given a replica.
+    pub(in crate::cluster) expired_start: Offset,
     /// Whether a leader has continued a chain below its removal offset, because it lacked the records for a new chain.
     pub(in crate::cluster) may_lack_tombstones: bool,
     /// Whether the partition has a backup now. [`Self::state`] does not follow a backup.

@@ -85,6 +85,8 @@ impl TieredProfile {
     pub(in crate::cluster) const DELETE_DELAY_MS: u64 = 400;
     /// Outages, pauses and late messages last this many times shorter than in other runs.
     pub(in crate::cluster) const FAULT_DIVISOR: u64 = 3;
+    /// How long a leader waits after a switch for a replica that may have records which the leader lacks.
+    pub(in crate::cluster) const SWITCH_GAP_DELAY_MS: u64 = 3_000;
     /// The longest delay of a slow request, and of a late write.
     const MAX_DELAY_MS: u64 = 1_000;
 
@@ -110,8 +112,8 @@ impl TieredProfile {
             ("remote.log.snapshot.interval.ms", 400),
             ("remote.log.upload.interval.ms", self.upload_interval_ms),
         ];
-        // After a switch, a leader waits this long for a replica that may have the records that it lacks.
-        let gap_delay = (self.workload == TieredWorkload::Switches).then_some(("remote.log.gap.delay.ms", 3_000));
+        let gap_delay = (self.workload == TieredWorkload::Switches)
+            .then_some(("remote.log.gap.delay.ms", Self::SWITCH_GAP_DELAY_MS as usize));
         let settings = numbers.into_iter().chain(gap_delay).map(|(name, value)| (name.to_owned(), value.to_string()));
         settings.chain([("remote.log.storage.system.enable".to_owned(), "true".to_owned())]).collect()
     }

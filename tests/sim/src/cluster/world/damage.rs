@@ -61,7 +61,7 @@ impl World {
 
     /// A verification has found damage.
     pub(super) fn check_verified_damage(&mut self, id: usize, key: TopicIdPartition) {
-        if !self.was_ever_damaged(id, key) {
+        if !self.was_ever_damaged(id, key) && !self.is_backfilling(id, key) {
             self.sim.violate(
                 ViolationKind::DamageWithoutFault,
                 format!("the scrubber of broker {id} found damage in {key:?}, which is not damaged"),
@@ -129,7 +129,8 @@ impl World {
     /// A process has opened its replicas, and has found some of them damaged.
     pub(super) fn check_recovery(&mut self, id: usize, opened: &[TopicIdPartition], found: &[TopicIdPartition]) {
         self.sim.tally.add(Happening::DamageFound, found.len() as u64);
-        if let Some(key) = found.iter().find(|key| !self.damage.all.contains(&(id, **key))) {
+        if let Some(key) = found.iter().find(|key| !self.was_ever_damaged(id, **key) && !self.is_backfilling(id, **key))
+        {
             self.sim.violate(
                 ViolationKind::DamageWithoutFault,
                 format!("broker {id} found damage to its log of {key:?}, which is not damaged"),

@@ -3,13 +3,14 @@
 //! docs/design/testing-simulation.md lists the properties under "Simulation of tiered storage".
 //!
 //! `fetches` checks the responses to consumers, `logs` joins the bucket and a local log for the checkers of ordinary partitions,
-//! and `ending` checks the state that the cluster reaches after the faults. `adoption` then restores all volumes in some runs.
+//! `switches` checks what a switch deletes, and `ending` checks the state that the cluster reaches after the faults. `adoption` then restores all volumes in some runs.
 
 mod adoption;
 mod ending;
 mod fetches;
 mod logs;
 mod slow_consumer;
+mod switches;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -49,6 +50,8 @@ pub(in crate::cluster) struct TieredRun {
     searches: BTreeMap<CallId, OpenSearch>,
     /// The response to the slow consumer's last request.
     slow_response: Option<Vec<Result<FetchedRecords, ClientError>>>,
+    /// When a partition has last got a new generation.
+    switched_at: u64,
     /// The last line about each replica in the trace.
     traced: BTreeMap<(usize, TopicIdPartition), String>,
 }
@@ -64,6 +67,7 @@ impl TieredRun {
             fetches: BTreeMap::new(),
             searches: BTreeMap::new(),
             slow_response: None,
+            switched_at: 0,
             traced: BTreeMap::new(),
         }
     }
@@ -208,6 +212,9 @@ impl World {
                 self.oracle.records.forget_below(key, end);
             }
         }
+        if let Some(earlier) = &earlier {
+            self.check_switch(key, earlier, state)?;
+        }
         let complete_from = self.complete_from(key);
         let facts = CommitFacts {
             bucket: &self.tiered.bucket,
@@ -299,9 +306,11 @@ impl World {
         // The metadata of a starting broker may still name it as the leader, but no client reaches it.
         let leads = process.is_serving() && self.is_current_leader(key, facts);
         let tiered_end = facts.state.tiered_end();
+        let highest_visible_start =
+            if self.has_workload(TieredWorkload::Switches) { self.complete_from(key) } else { highest_start };
         Some(if facts.local_start.0 > highest_start.max(newest.tiered_end()) {
             (ViolationKind::DeletedBeforeUpload, "has deleted records that are not in the bucket")
-        } else if process.log_start(key)? > highest_start {
+        } else if process.log_start(key)? > highest_visible_start {
             (ViolationKind::LogStartRoseWithoutReason, "has a log start above records that were never deleted")
         } else if leads && facts.high_watermark < tiered_end {
             (ViolationKind::LeaderBelowTieredEnd, "leads below the tiered end")

@@ -200,7 +200,7 @@ fn find_unfinished_work(
     let has_stale_oldest = newest.objects.is_some_and(|objects| objects.oldest.name.end <= newest.log_start.0);
     Some(if *facts.state != *newest || facts.needs_head || facts.high_watermark < facts.log_end.max(tiered_end) {
         (ViolationKind::ReplicaNotInSync, "lags, or waits for the head")
-    } else if is_leader && matches!(newest.phase, TieredPhase::Starting | TieredPhase::Stopping) {
+    } else if is_leader && !is_active && newest.phase != TieredPhase::Disabled {
         (ViolationKind::UploadsStuck, "does not complete the switch")
     } else if is_leader && is_active && tiered_end < facts.last_stable_offset {
         (ViolationKind::UploadsStuck, "does not upload or commit its stable records")

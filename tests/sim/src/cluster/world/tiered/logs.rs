@@ -21,11 +21,10 @@ impl World {
     }
 
     /// The offset from which the bucket and any in-sync replica together must have all records, or 0 for a partition that was
-    /// never tiered. That is the log start, except after a switch: the leader then commits the start of its own log, although
-    /// other replicas may have deleted more.
+    /// never tiered. That is the log start, unless replicas have deleted more while the partition was an ordinary one.
     pub(in crate::cluster) fn complete_from(&self, key: TopicIdPartition) -> Offset {
         match self.newest_image.tiered(key) {
-            Some(_) if self.has_workload(TieredWorkload::Switches) => self.oracle.records.highest_log_start(key),
+            Some(state) if self.has_workload(TieredWorkload::Switches) => self.start_after_switches(key, state),
             Some(state) if !state.phase.is_backup() => state.log_start.0,
             _ => 0,
         }

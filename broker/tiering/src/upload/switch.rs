@@ -1,0 +1,153 @@
+// SPDX-License-Identifier: Apache-2.0
+//! Completes a switch of tiered storage (docs/protocol/tiered-storage.md, "Switching on and off").
+//!
+//! The replicas of a tiered partition begin at different offsets. Switching off therefore takes two commits, and before each of them
+//! the leader *surveys* the other replicas. The first commit raises the log start to the first record that any in-sync replica has.
+//! The second one makes the partition an ordinary one, once every replica has copied the records from that offset on.
+
+use std::ops::Range;
+
+use odradek_metadata::PartitionImage;
+use odradek_model::{BrokerId, LogStart, MonotonicTime, Offset, TieredPhase, TieredState};
+
+use super::{LeaderFacts, LeaderSteps, ReplicaAnswer, TieredLeader};
+use crate::PlantedBug;
+
+/// How long the first commit waits for a replica that may begin earlier than all others. That covers the restart of a pod. It is
+/// not longer, because retention pauses meanwhile, and consumers of the deleted offsets get neither records nor an error.
+const MAX_WAIT_MS: i64 = 300_000;
+
+/// The question from which offset on each other replica has all records.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Survey {
+    /// An answer counts only from a replica that has applied this generation, since it deletes no further local records then.
+    pub generation: u32,
+    /// The phase that the survey is to end.
+    phase: TieredPhase,
+    /// The leader's local start, but at least the log start.
+    start: Offset,
+    /// Whether the leader has waited long enough for replicas that are absent or out of sync.
+    has_waited: bool,
+}
+
+impl Survey {
+    /// Whether the leader has to ask this other replica. The log start must not rely on a replica that is being added, since a
+    /// cancellation removes it at once. A replica that is out of sync and being removed need not copy anything, so that moving
+    /// the partition away from a lost broker ends the switch.
+    pub fn includes(&self, partition: &PartitionImage, broker: BrokerId) -> bool {
+        if self.phase == TieredPhase::Backfilling {
+            partition.isr.contains(&broker) || !partition.removing.contains(&broker)
+        } else {
+            !partition.adding.contains(&broker)
+        }
+    }
+
+    /// The log start for the next phase, or else a replica for which the switch has to wait.
+    fn judge(&self, answers: &[ReplicaAnswer]) -> Result<Offset, BrokerId> {
+        let in_sync = |answer: &ReplicaAnswer| answer.offsets.clone().filter(|_| answer.is_electable);
+        if self.phase == TieredPhase::Backfilling {
+            // A replica that is still catching up may be about to skip to the local start that its leader had earlier.
+            let is_short = |answer: &&ReplicaAnswer| in_sync(answer).is_none_or(|offsets| offsets.start > self.start);
+            return answers.iter().find(is_short).map_or(Ok(self.start), |short| Err(short.broker));
+        }
+        let reaches_leader = |offsets: &Range<Offset>| offsets.end >= self.start;
+        let starts = answers.iter().filter_map(in_sync).filter(reaches_leader).map(|offsets| offsets.start);
+        let lowest = starts.fold(self.start, Offset::min);
+        let may_begin_earlier = |answer: &&ReplicaAnswer| {
+            answer.offsets.as_ref().is_none_or(|offsets| reaches_leader(offsets) && offsets.start < lowest)
+        };
+        answers.iter().find(may_begin_earlier).filter(|_| !self.has_waited).map_or(Ok(lowest), |late| Err(late.broker))
+    }
+}
+
+/// What a leader knows about the phase that it is about to end.
+#[derive(Debug)]
+pub(super) struct Switch {
+    step: (u32, TieredPhase),
+    since: MonotonicTime,
+    verdict: Option<Result<Offset, BrokerId>>,
+}
+
+impl TieredLeader {
+    /// Takes one answer for each replica that the survey includes. Returns whether the switch can go on.
+    pub fn conclude_survey(&mut self, survey: &Survey, answers: &[ReplicaAnswer]) -> bool {
+        let Some(switch) = self.switch.as_mut().filter(|switch| switch.step == (survey.generation, survey.phase))
+        else {
+            return false;
+        };
+        switch.verdict.insert(survey.judge(answers)).is_ok()
+    }
+
+    /// The state that completes a switch on, or the next step of a switch off. `None` while the leader has to wait.
+    pub(super) fn visit_switch(&mut self, facts: &LeaderFacts<'_>, steps: &mut LeaderSteps) -> Option<TieredState> {
+        let state = facts.state;
+        let own_start = state.log_start.0.max(facts.local_start.0);
+        let (phase, start) = match state.phase {
+            TieredPhase::Starting => (TieredPhase::Active, own_start),
+            TieredPhase::Backfilling if self.planted.has(PlantedBug::DisabledBeforeBackfill) => {
+                (TieredPhase::Disabled, 0)
+            }
+            // Only a complete leader may ask, since a replica that is added after the question copies this log.
+            TieredPhase::Backfilling if facts.intact_start > state.log_start.0 => {
+                // Nothing announces that the checkpoints are written.
+                steps.visit_by(Some(facts.now_ms.saturating_add(facts.rules.pause_ms)));
+                return None;
+            }
+            TieredPhase::Backfilling => (TieredPhase::Disabled, self.survey(own_start, facts, steps)?),
+            _ if own_start == state.log_start.0 || self.planted.has(PlantedBug::SwitchIgnoresFollowers) => {
+                (TieredPhase::Backfilling, own_start)
+            }
+            _ => (TieredPhase::Backfilling, self.survey(own_start, facts, steps)?),
+        };
+        Some(TieredState { phase, version: state.version + 1, ..state.starting_at(LogStart(start)) })
+    }
+
+    /// The result of this phase's survey. Asks for the survey until it has one.
+    fn survey(&mut self, start: Offset, facts: &LeaderFacts<'_>, steps: &mut LeaderSteps) -> Option<Offset> {
+        let TieredState { generation, phase, .. } = *facts.state;
+        self.switch.take_if(|switch| switch.step != (generation, phase));
+        let begin = || Box::new(Switch { step: (generation, phase), since: facts.now, verdict: None });
+        let switch = self.switch.get_or_insert_with(begin);
+        if let Some(Ok(start)) = switch.verdict {
+            return Some(start);
+        }
+        let has_waited = facts.now.millis_since(switch.since) >= facts.rules.gap_delay_ms.min(MAX_WAIT_MS);
+        steps.survey = Some(Survey { generation, phase, start, has_waited });
+        steps.switch_waits_for =
+            switch.verdict.and_then(Result::err).filter(|_| has_waited && phase == TieredPhase::Backfilling);
+        None
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The leader begins at offset 50.
+    fn judge(phase: TieredPhase, has_waited: bool, answers: &[(bool, Option<Range<Offset>>)]) -> Result<Offset, i32> {
+        let answers: Vec<_> = (1..)
+            .zip(answers.iter().cloned())
+            .map(|(id, (is_electable, offsets))| ReplicaAnswer { broker: BrokerId(id), is_electable, offsets })
+            .collect();
+        Survey { generation: 3, phase, start: 50, has_waited }.judge(&answers).map_err(|broker| broker.0)
+    }
+
+    #[test]
+    fn the_log_start_is_the_lowest_of_the_in_sync_replicas_and_waits_for_the_others_for_a_while() {
+        let answers = [(true, Some(70..90)), (true, Some(20..90)), (false, Some(0..10)), (false, Some(20..90))];
+        assert_eq!(judge(TieredPhase::Stopping, false, &answers), Ok(20));
+        for late in [(true, None), (false, Some(0..60))] {
+            let answers = [(true, Some(70..90)), late];
+            assert_eq!(judge(TieredPhase::Stopping, false, &answers), Err(2));
+            assert_eq!(judge(TieredPhase::Stopping, true, &answers), Ok(50));
+        }
+    }
+
+    #[test]
+    fn a_backfill_waits_for_every_replica_without_a_timeout() {
+        assert_eq!(judge(TieredPhase::Backfilling, false, &[(true, Some(50..90)), (true, Some(0..90))]), Ok(50));
+        for short in [(true, Some(51..90)), (true, None), (false, Some(0..0))] {
+            assert_eq!(judge(TieredPhase::Backfilling, true, &[(true, Some(50..90)), short]), Err(2));
+        }
+    }
+}
