@@ -311,7 +311,7 @@ async fn elect_after_lost_ends(cuts: &[(usize, usize)]) {
     .unwrap();
     cluster.partition(0, "t", 0, |partition| partition.isr_nodes.len() == 3).await;
     for segment in segments {
-        assert!(std::fs::read(&segment).unwrap() == acknowledged, "{segment:?} lacks acknowledged records");
+        assert!(std::fs::read(&segment).unwrap() == acknowledged, "{} lacks acknowledged records", segment.display());
     }
     cluster.kill_all().await;
 }

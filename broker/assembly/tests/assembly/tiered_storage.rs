@@ -10,6 +10,7 @@ mod reads;
 mod replicas;
 mod restore;
 mod store;
+mod twins;
 
 use std::ops::Range;
 use std::path::Path;

@@ -70,7 +70,7 @@ pub(super) fn bytes_of(data: &PartitionData) -> Bytes {
 pub(super) struct Transaction {
     id: &'static str,
     pub(super) producer_id: i64,
-    producer_epoch: i16,
+    pub(super) producer_epoch: i16,
 }
 
 pub(super) struct TieredCluster {
@@ -173,7 +173,7 @@ impl TieredCluster {
 
     pub(super) async fn create(&self, replicas: &[usize], settings: &[(&str, &str)]) {
         create_on(&mut self.client().await, "t", replicas, settings).await;
-        self.until_in_sync(replicas).await;
+        self.until_in_sync("t", replicas).await;
     }
 
     pub(super) async fn set(&self, resource_type: ConfigResourceType, name: &str, settings: &[(&str, &str)]) {
@@ -192,34 +192,42 @@ impl TieredCluster {
         self.set(ConfigResourceType::Topic, "t", settings).await;
     }
 
-    async fn until_in_sync(&self, replicas: &[usize]) {
+    async fn until_in_sync(&self, topic: &str, replicas: &[usize]) {
         let ids: Vec<i32> = replicas.iter().map(|id| *id as i32).collect();
         self.cluster
-            .partition(replicas[0], "t", 0, |found| found.replica_nodes == ids && found.isr_nodes.len() == ids.len())
+            .partition(replicas[0], topic, 0, |found| found.replica_nodes == ids && found.isr_nodes.len() == ids.len())
             .await;
     }
 
     /// Reassigns the partition, and waits until all replicas are in sync and the first one is elected.
     pub(super) async fn move_to(&self, replicas: &[usize]) {
+        self.move_topic_to("t", replicas).await;
+    }
+
+    pub(super) async fn move_topic_to(&self, topic: &str, replicas: &[usize]) {
         let ids = replicas.iter().map(|id| *id as i32).collect();
         let partitions =
             vec![ReassignablePartition { partition_index: 0, replicas: Some(ids), expected_replicas: Vec::new() }];
-        let topics = vec![ReassignableTopic { name: "t".into(), partitions }];
+        let topics = vec![ReassignableTopic { name: topic.into(), partitions }];
         let request = AlterPartitionReassignmentsRequest { topics, ..AlterPartitionReassignmentsRequest::default() };
         let response = self.cluster.client(replicas[0]).await.call(request).await.unwrap();
         assert_eq!(response.responses[0].partitions[0].error_code, 0, "{response:?}");
-        self.until_in_sync(replicas).await;
-        self.elect(ElectionType::Preferred, replicas[0]).await;
+        self.until_in_sync(topic, replicas).await;
+        self.elect_in(topic, ElectionType::Preferred, replicas[0]).await;
     }
 
     /// Repeats an election until `winner` knows that it is the leader.
     pub(super) async fn elect(&self, election: ElectionType, winner: usize) {
-        let topic_partitions = Some(vec![TopicPartitions { topic: "t".into(), partitions: vec![0] }]);
+        self.elect_in("t", election, winner).await;
+    }
+
+    async fn elect_in(&self, topic: &str, election: ElectionType, winner: usize) {
+        let topic_partitions = Some(vec![TopicPartitions { topic: topic.into(), partitions: vec![0] }]);
         let request = ElectLeadersRequest { election_type: election.into(), topic_partitions, timeout_ms: 10_000 };
         eventually_async(TIMEOUT, async || {
             let mut client = self.cluster.client(winner).await;
             let response = client.call(request.clone()).await?;
-            ensure!(leader_id(&mut client).await? == winner as i32, "{response:?}");
+            ensure!(leader_id(&mut client, topic).await? == winner as i32, "{response:?}");
             Ok(())
         })
         .await
@@ -229,7 +237,7 @@ impl TieredCluster {
     async fn leader(&self) -> anyhow::Result<Connection> {
         for (id, _) in self.cluster.alive() {
             let mut client = self.cluster.client(id).await;
-            if leader_id(&mut client).await? == id as i32 {
+            if leader_id(&mut client, "t").await? == id as i32 {
                 return Ok(client);
             }
         }
@@ -408,7 +416,7 @@ impl TieredCluster {
     }
 }
 
-async fn leader_id(client: &mut Connection) -> anyhow::Result<i32> {
-    let response = client.call(requests::describe_topic("t")).await?;
+pub(super) async fn leader_id(client: &mut Connection, topic: &str) -> anyhow::Result<i32> {
+    let response = client.call(requests::describe_topic(topic)).await?;
     Ok(response.topics[0].partitions.first().map_or(-1, |partition| partition.leader_id))
 }
