@@ -5,7 +5,7 @@
 //! `HTTP_PROXY` and `NO_PROXY`. Choose [`HttpClient::direct`] for a server of our own cluster, which is never reached
 //! through a proxy.
 //!
-//! Every request has a deadline, and every response that is held in memory has a maximum size. The client follows no
+//! Every request has a deadline or, if it is streamed, a timeout of its caller, and every response that is held in memory has a maximum size. The client follows no
 //! redirect, so it never sends credentials to a server that the caller has not named. It does not send the user and
 //! the password of a URL either. Its errors name the URL and the cause, without the URL's user, password and query.
 //!
@@ -43,6 +43,8 @@ const MAX_IDLE_CONNECTIONS: usize = 16;
 /// Lets reqwest's timeout for connecting expire before the deadline of the request. Only reqwest's error proves that
 /// the request was not sent.
 const CONNECT_GRACE: Duration = Duration::from_millis(50);
+/// The timeout of a streamed request, which its caller ends much sooner unless the transfer proceeds.
+const STREAMING_TIMEOUT: Duration = Duration::from_hours(24);
 
 /// Why a request got no complete response.
 #[derive(Debug, Error)]
@@ -159,28 +161,40 @@ impl HttpClient {
     /// # Errors
     /// Fails if the URL or the variable of its proxy is invalid, the connection fails, or the timeout expires.
     pub async fn start(&self, request: Request<Bytes>, is_repeatable: bool) -> Result<PendingResponse<'_>, HttpError> {
-        self.start_with(&request, reqwest::Body::from, is_repeatable).await
+        self.start_with(&request, reqwest::Body::from, is_repeatable, self.timeout).await
     }
 
     /// As [`Self::start`], for a body of several buffers, which are not joined first. The request is never repeated.
     ///
+    /// A large body may take any time on a slow link, so the caller has to end a request that makes no progress. `on_sent` is
+    /// called whenever the connection takes a buffer. The client's timeout only ends a connection whose peer accepts nothing.
+    ///
     /// # Errors
     /// Fails if the URL or the variable of its proxy is invalid, the connection fails, or the timeout expires.
-    pub async fn start_streaming<B>(&self, request: &Request<B>) -> Result<PendingResponse<'_>, HttpError>
+    pub async fn start_streaming<B>(
+        &self,
+        request: &Request<B>,
+        on_sent: impl Fn() + Clone + Send + Sync + 'static,
+    ) -> Result<PendingResponse<'_>, HttpError>
     where
         B: BodyExt<Data = Bytes> + Clone + Send + Sync + 'static,
         B::Error: Error + Send + Sync,
     {
-        self.start_with(request, reqwest::Body::wrap, false).await
+        let into_body = move |body: B| {
+            let on_sent = on_sent.clone();
+            reqwest::Body::wrap(body.inspect_frame(move |_| on_sent()))
+        };
+        self.start_with(request, into_body, false, STREAMING_TIMEOUT).await
     }
 
     async fn start_with<B: Clone>(
         &self,
         request: &Request<B>,
-        into_body: fn(B) -> reqwest::Body,
+        into_body: impl Fn(B) -> reqwest::Body,
         is_repeatable: bool,
+        timeout: Duration,
     ) -> Result<PendingResponse<'_>, HttpError> {
-        let (uri, deadline) = (request.uri().clone(), Instant::now() + self.timeout);
+        let (uri, deadline) = (request.uri().clone(), Instant::now() + timeout);
         let url = self.check(&uri).map_err(|reason| self.error(&uri, reason, false))?;
         let exchange = Box::pin(self.exchange(request, into_body, &url, is_repeatable));
         match timeout_at(deadline + CONNECT_GRACE, exchange).await {
@@ -213,7 +227,7 @@ impl HttpClient {
     async fn exchange<B: Clone>(
         &self,
         request: &Request<B>,
-        into_body: fn(B) -> reqwest::Body,
+        into_body: impl Fn(B) -> reqwest::Body,
         url: &Url,
         is_repeatable: bool,
     ) -> Result<reqwest::Response, (reqwest::Error, bool)> {

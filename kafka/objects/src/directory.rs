@@ -18,9 +18,8 @@ use tokio::sync::Semaphore;
 use crate::config::StoreUrl;
 use crate::error::{Operation, StoreErrorKind, StoreFailure};
 use crate::key::{check_key, check_prefix};
-use crate::store::{
-    MAX_PAGE_ITEMS, OPERATION_TIMEOUT, ObjectInfo, ObjectStore, Page, StoreFuture, check_deletion, check_range,
-};
+use crate::silence::with_default_timeout;
+use crate::store::{MAX_PAGE_ITEMS, ObjectInfo, ObjectStore, Page, StoreFuture, check_deletion, check_range};
 
 /// The directory of the temporary files. No key begins with a dot.
 const UPLOADS: &str = ".uploads";
@@ -67,8 +66,7 @@ impl DirectoryStore {
             thread.await.unwrap_or_else(|error| Err(StoreErrorKind::Unavailable.because(error.to_string())))
         };
         Box::pin(async move {
-            let result = tokio::time::timeout(OPERATION_TIMEOUT, on_thread).await;
-            let result = result.unwrap_or_else(|_| Err(StoreFailure::timed_out(OPERATION_TIMEOUT)));
+            let result = with_default_timeout(on_thread).await;
             result.map_err(|failure| failure.during(operation, format!("file://{}", self.root.display()), key))
         })
     }

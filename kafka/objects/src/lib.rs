@@ -16,6 +16,7 @@ mod directory;
 mod error;
 mod key;
 mod memory;
+mod silence;
 mod store;
 
 pub use config::{AddressingStyle, BucketUrl, Cloud, InvalidConfig, StoreConfig, StoreUrl, UploadChecksum};
@@ -23,7 +24,8 @@ pub use directory::DirectoryStore;
 pub use error::{Operation, StoreError, StoreErrorKind, StoreFailure};
 pub use key::{check_key, check_prefix};
 pub use memory::{MemoryStore, StoreFaults};
+pub use silence::{Activity, DEFAULT_SILENCE_TIMEOUT, with_default_timeout, with_silence_timeout};
 pub use store::{
-    MAX_DELETE_KEYS, MAX_PAGE_ITEMS, MAX_READ_BYTES, OPERATION_TIMEOUT, ObjectInfo, ObjectStore, Page, StoreFuture,
-    check_deletion, check_range,
+    MAX_DELETE_KEYS, MAX_PAGE_ITEMS, MAX_READ_BYTES, ObjectInfo, ObjectStore, Page, StoreFuture, check_deletion,
+    check_range,
 };

@@ -17,9 +17,8 @@ use tokio::time::{Instant, sleep_until};
 use crate::config::StoreUrl;
 use crate::error::{Operation, StoreErrorKind, StoreFailure};
 use crate::key::{check_key, check_prefix};
-use crate::store::{
-    MAX_PAGE_ITEMS, OPERATION_TIMEOUT, ObjectInfo, ObjectStore, Page, StoreFuture, check_deletion, check_range,
-};
+use crate::silence::DEFAULT_SILENCE_TIMEOUT;
+use crate::store::{MAX_PAGE_ITEMS, ObjectInfo, ObjectStore, Page, StoreFuture, check_deletion, check_range};
 
 /// The name of the store in errors.
 const URL: &str = "memory://bucket";
@@ -128,14 +127,14 @@ impl Bucket {
             Outcome::Outage(kind)
         } else if self.happens(faults.failure_per_mille) {
             Outcome::Failure
-        } else if duration > OPERATION_TIMEOUT || self.happens(faults.lost_response_per_mille) {
+        } else if duration > DEFAULT_SILENCE_TIMEOUT || self.happens(faults.lost_response_per_mille) {
             Outcome::LostResponse
         } else if !matches!(operation, Operation::Get | Operation::List) && self.happens(faults.late_per_mille) {
             if self.happens(500) { Outcome::Late } else { Outcome::Repeated }
         } else {
             Outcome::Success
         };
-        let (now, duration) = (Instant::now(), duration.min(OPERATION_TIMEOUT));
+        let (now, duration) = (Instant::now(), duration.min(DEFAULT_SILENCE_TIMEOUT));
         Plan { outcome, arrival: now + self.random_time(duration), response: now + duration }
     }
 

@@ -3,7 +3,6 @@
 use std::fmt::Debug;
 use std::ops::Range;
 use std::pin::Pin;
-use std::time::Duration;
 
 use bytes::Bytes;
 
@@ -18,8 +17,6 @@ pub const MAX_DELETE_KEYS: usize = 1000;
 /// The longest range of one read. Callers keep their own, smaller memory budgets. This limit only stops a range that was
 /// computed from damaged bytes, so it is far above the largest record batch.
 pub const MAX_READ_BYTES: u64 = 1 << 30;
-/// Every operation ends within this time, including its retries. It allows an upload of 16 MiB at 300 kB/s.
-pub const OPERATION_TIMEOUT: Duration = Duration::from_mins(1);
 
 /// The result of an operation. Nothing happens until the future is polled, which needs a tokio runtime.
 pub type StoreFuture<'a, T> = Pin<Box<dyn Future<Output = Result<T, StoreError>> + Send + 'a>>;
@@ -55,6 +52,8 @@ impl<T> Page<T> {
 /// A write that has succeeded is durable, and all later reads and listings see it. Readers never see a part of a write.
 /// **A write or a deletion may still take effect at any later time** if it has failed or its future was dropped. Adapters
 /// retry, so even a successful one may take effect a second time. Callers therefore never reuse a key for other content.
+///
+/// An operation has no fixed deadline, but fails once it [has been silent](crate::with_silence_timeout) for too long.
 ///
 /// The store does not limit the number of concurrent operations or their memory. That is the task of its callers.
 pub trait ObjectStore: Debug + Send + Sync + 'static {

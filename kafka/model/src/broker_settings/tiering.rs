@@ -174,7 +174,7 @@ pub(super) const SETTINGS: &[BrokerSetting] = &[
         "remote.log.request.timeout.ms",
         POSITIVE,
         "60000",
-        "Timeout of each request to the object store. Not in Kafka.",
+        "How long a request to the object store may transfer nothing before it fails. Not in Kafka.",
     ),
     for_all_brokers(obeyed(
         RESUME_STALL_ID,

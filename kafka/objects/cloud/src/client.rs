@@ -14,10 +14,10 @@ use object_store::list::{PaginatedListOptions, PaginatedListStore};
 use object_store::path::Path;
 use object_store::{ClientOptions, CopyOptions, GetOptions, GetRange, PutOptions, PutPayload, RetryConfig};
 use odradek_http::{HttpClient, Url, trusting};
-use odradek_objects::StoreErrorKind::{InvalidConfig, InvalidRequest, NotFound, Unavailable};
+use odradek_objects::StoreErrorKind::{Denied, InvalidConfig, InvalidRequest, NotFound, Unavailable};
 use odradek_objects::{
-    AddressingStyle, BucketUrl, Cloud, MAX_PAGE_ITEMS, OPERATION_TIMEOUT, ObjectInfo, Page, StoreConfig, StoreFailure,
-    StoreUrl, UploadChecksum, check_deletion, check_key, check_prefix, check_range,
+    Activity, AddressingStyle, BucketUrl, Cloud, DEFAULT_SILENCE_TIMEOUT, MAX_PAGE_ITEMS, ObjectInfo, Page,
+    StoreConfig, StoreFailure, StoreUrl, UploadChecksum, check_deletion, check_key, check_prefix, check_range,
 };
 use rustls::RootCertStore;
 use rustls::pki_types::CertificateDer;
@@ -158,7 +158,8 @@ impl Client {
             ..PaginatedListOptions::default()
         };
         options.extensions.insert(Expected::Listing);
-        // A store may return empty pages before the end, and Azurite ignores the start. The caller's deadline ends the loop.
+        // A store may return empty pages before the end, and Azurite ignores the start. Listings do not count as activity, so
+        // the timeout ends the loop.
         loop {
             let requested = (!whole_prefix.is_empty()).then_some(whole_prefix.as_str());
             let page = self.convert(self.backend.list_paginated(requested, options.clone()).await)?;
@@ -193,17 +194,22 @@ impl Client {
     }
 
     async fn delete_with(&self, backend: &dyn Backend, keys: &[String]) -> Result<(), StoreFailure> {
-        let mut results = backend.delete_stream(self.paths(keys)?);
+        let (mut results, mut outcome) = (backend.delete_stream(self.paths(keys)?), Ok(()));
         while let Some(result) = results.next().await {
             // Azure reports a missing object within its response to the batch, and Google in a response of its own.
             if !matches!(result, Err(object_store::Error::NotFound { .. }))
                 && let Err(failure) = self.convert(result)
                 && failure.kind != NotFound
             {
-                return Err(failure);
+                // A locked object must not keep the later ones in the bucket, which may belong to other topics.
+                if failure.kind != Denied {
+                    return Err(failure);
+                }
+                outcome = outcome.and(Err(failure));
             }
+            Activity::current().note();
         }
-        Ok(())
+        outcome
     }
 
     pub(crate) async fn copy(&self, source: &StoreUrl, from: &str, to: &str) -> Result<(), StoreFailure> {
@@ -404,8 +410,8 @@ fn http_client(config: &StoreConfig, credentials: &Credentials) -> Result<HttpCl
             return Err(InvalidConfig.because(format!("the CA file {} contains no PEM certificate", path.display())));
         }
     }
-    let http =
-        HttpClient::external(Some(trusting(authorities)), OPERATION_TIMEOUT).with_connect_timeout(CONNECT_TIMEOUT);
+    let http = HttpClient::external(Some(trusting(authorities)), DEFAULT_SILENCE_TIMEOUT)
+        .with_connect_timeout(CONNECT_TIMEOUT);
     match &config.proxy {
         Some(proxy) => http.with_proxy(proxy).map_err(|error| InvalidConfig.because(error.to_string())),
         None => Ok(http),

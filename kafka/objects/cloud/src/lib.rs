@@ -3,7 +3,7 @@
 //!
 //! The library `object_store` builds and signs the requests, and gets the tokens of workload identity. It sends everything
 //! through `transport`, which bounds each response and turns a failed one into our own error. So the library never sees
-//! the body of an error, in which a store may repeat credentials. `store` adds retries and the deadline, and builds another
+//! the body of an error, in which a store may repeat credentials. `store` adds retries and the timeout, and builds another
 //! `client` whenever the `credentials` have changed. `features` and `listing` deal with servers that differ from Amazon's.
 //!
 //! This is the only crate that uses `object_store`. It must not depend on the content of objects, or on the broker.

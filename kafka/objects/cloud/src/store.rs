@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The operations of a cloud store, with their retries, their deadline, and the reloading of credentials.
+//! The operations of a cloud store, with their retries, their timeout, and the reloading of credentials.
 use std::fmt;
 use std::hash::{BuildHasher as _, RandomState};
 use std::ops::Range;
@@ -12,10 +12,10 @@ use futures::FutureExt as _;
 use object_store::PutPayload;
 use odradek_objects::StoreErrorKind::{InvalidConfig, Unavailable};
 use odradek_objects::{
-    OPERATION_TIMEOUT, ObjectInfo, ObjectStore, Operation, Page, StoreConfig, StoreFailure, StoreFuture, StoreUrl,
+    ObjectInfo, ObjectStore, Operation, Page, StoreConfig, StoreFailure, StoreFuture, StoreUrl, with_default_timeout,
 };
 use tokio::sync::Mutex;
-use tokio::time::{Instant, sleep, timeout_at};
+use tokio::time::{Instant, sleep};
 use tracing::info;
 
 use crate::client::{Client, Listed};
@@ -28,6 +28,8 @@ use crate::transport::Expected;
 const BACKOFFS_MS: [u64; 2] = [100, 400];
 /// An operation reads the credentials again if they are older than this. That takes a few system calls.
 const RELOAD_INTERVAL: Duration = Duration::from_secs(1);
+/// An upload reaches the connection in parts of this size, each of which shows that the transfer proceeds.
+const UPLOAD_PART_BYTES: usize = 64 << 10;
 
 /// A bucket of S3, Google Cloud Storage or Azure. It has no task or thread of its own: connections, and the reading of
 /// credentials, run on the tokio runtime that polls an operation.
@@ -71,24 +73,24 @@ impl CloudStore {
         T: Send + 'a,
         Attempt: Future<Output = Result<T, StoreFailure>> + Send + 'a,
     {
-        Box::pin(async move {
-            let (deadline, mut backoffs) = (Instant::now() + OPERATION_TIMEOUT, BACKOFFS_MS.into_iter());
+        let attempts = Box::pin(async move {
+            let mut backoffs = BACKOFFS_MS.into_iter();
             loop {
                 // The library panics on some responses, for example on an unknown key in the result of a deletion.
                 let once = AssertUnwindSafe(async { attempt(self.client().await?).await }).catch_unwind();
-                let failure = match timeout_at(deadline, once).await {
-                    Ok(Ok(Ok(value))) => return Ok(value),
-                    Ok(Ok(Err(failure))) => failure,
-                    Ok(Err(_)) => Unavailable.because("the client library cannot handle a setting or a response"),
-                    Err(_) => StoreFailure::timed_out(OPERATION_TIMEOUT),
+                let failure = match once.await {
+                    Ok(Ok(value)) => return Ok(value),
+                    Ok(Err(failure)) => failure,
+                    Err(_) => Unavailable.because("the client library cannot handle a setting or a response"),
                 };
                 match backoffs.next().map(with_jitter) {
-                    Some(pause) if failure.kind == Unavailable && Instant::now() + pause < deadline => {
-                        sleep(pause).await;
-                    }
-                    _ => return Err(failure.during(operation, &self.config.url, key)),
+                    Some(pause) if failure.kind == Unavailable => sleep(pause).await,
+                    _ => return Err(failure),
                 }
             }
+        });
+        Box::pin(async move {
+            with_default_timeout(attempts).await.map_err(|failure| failure.during(operation, &self.config.url, key))
         })
     }
 }
@@ -126,7 +128,8 @@ fn reload(
 
 impl ObjectStore for CloudStore {
     fn put<'a>(&'a self, key: &'a str, chunks: Vec<Bytes>) -> StoreFuture<'a, ()> {
-        let payload: PutPayload = chunks.into_iter().filter(|chunk| !chunk.is_empty()).collect();
+        let parts = chunks.iter().flat_map(|chunk| chunk.chunks(UPLOAD_PART_BYTES).map(|part| chunk.slice_ref(part)));
+        let payload: PutPayload = parts.collect();
         self.run(Operation::Put, key, move |client| {
             let payload = payload.clone();
             async move { client.put(key, payload).await }

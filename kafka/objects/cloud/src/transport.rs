@@ -10,7 +10,7 @@ use object_store::client::{HttpConnector, HttpError, HttpErrorKind, HttpRequest,
 use object_store::{ClientConfigKey, ClientOptions};
 use odradek_http::{HeaderMap, HttpClient, Method, PendingResponse, StatusCode};
 use odradek_objects::StoreErrorKind::{InvalidConfig, NotFound, Unavailable};
-use odradek_objects::{MAX_READ_BYTES, OPERATION_TIMEOUT, StoreFailure};
+use odradek_objects::{Activity, MAX_READ_BYTES, StoreFailure};
 use tokio::time::timeout;
 
 use crate::failure::{self, MISSING_OBJECT_CODES, Secrets, element};
@@ -21,8 +21,6 @@ use crate::listing::without_foreign_entries;
 const MAX_DOCUMENT_BYTES: usize = 4 << 20;
 /// An error of S3 may repeat the request's headers twice, once in hexadecimal, with a session token of several KiB.
 const MAX_ERROR_BYTES: usize = 64 << 10;
-/// The longest silence of a server during a GET request or within a response. It leaves time for two more attempts.
-const SILENCE_TIMEOUT: Duration = Duration::from_secs(15);
 /// A metadata server is on the same machine. Outside of a cloud, its address often does not respond at all.
 const METADATA_CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 /// A server that has verified this checksum of an upload repeats it in its response.
@@ -77,13 +75,13 @@ impl Transport {
 
     async fn exchange(&self, request: &HttpRequest) -> Result<HttpResponse, StoreFailure> {
         self.http.check_url(request.uri()).map_err(|reason| InvalidConfig.because(reason))?;
-        let head_timeout = if request.method() == Method::GET { SILENCE_TIMEOUT } else { OPERATION_TIMEOUT };
-        let started = timeout(head_timeout, self.http.start_streaming(request)).await;
-        let started = started.map_err(|_| StoreFailure::timed_out(head_timeout))?;
+        let activity = Activity::current();
+        let start = self.http.start_streaming(request, move || activity.note());
+        let started = if request.method() == Method::GET { within_attempt(start).await? } else { start.await };
         let mut pending = started.map_err(|error| Unavailable.because(error.to_string()))?;
         let (status, headers) = (pending.status(), pending.headers().clone());
         if !status.is_success() {
-            let body = read_body(&mut pending, MAX_ERROR_BYTES).await?.unwrap_or_default();
+            let body = read_body(&mut pending, MAX_ERROR_BYTES, None).await?.unwrap_or_default();
             let mut failure = self.rejection(request, status, &String::from_utf8_lossy(&body));
             // Amazon's redirection to another region names that region only in a header.
             if let Some(region) = header(&headers, "x-amz-bucket-region").filter(|_| status.is_redirection()) {
@@ -102,11 +100,13 @@ impl Transport {
             Some(Expected::Range(range)) => read_range(&mut pending, range).await?,
             Some(&Expected::Object { max_bytes }) => {
                 let max_bytes = max_bytes.min(MAX_READ_BYTES as usize);
-                read_body(&mut pending, max_bytes).await?.ok_or_else(|| StoreFailure::too_large(max_bytes))?
+                read_body(&mut pending, max_bytes, Some(Activity::current()))
+                    .await?
+                    .ok_or_else(|| StoreFailure::too_large(max_bytes))?
             }
             expected @ (Some(Expected::Listing) | None) => {
                 let body =
-                    read_body(&mut pending, MAX_DOCUMENT_BYTES).await?.ok_or_else(|| unusable("is too large"))?;
+                    read_body(&mut pending, MAX_DOCUMENT_BYTES, None).await?.ok_or_else(|| unusable("is too large"))?;
                 let text = String::from_utf8_lossy(&body).into_owned();
                 self.check_document(request, status, &headers, &text)?;
                 if expected.is_some() { without_foreign_entries(&text).into_bytes() } else { body }
@@ -207,24 +207,37 @@ async fn read_range(response: &mut PendingResponse<'_>, range: &Range<u64>) -> R
         return Err(StoreFailure::too_short(size, range));
     }
     let length = (range.end - range.start) as usize;
-    let body = read_body(response, length).await?;
+    let body = read_body(response, length, Some(Activity::current())).await?;
     body.filter(|body| body.len() == length).ok_or_else(|| unusable("does not contain the requested range"))
 }
 
-/// Reads a body into one buffer. Returns `None` if it is larger than `max_bytes`.
-async fn read_body(response: &mut PendingResponse<'_>, max_bytes: usize) -> Result<Option<Vec<u8>>, StoreFailure> {
+/// Waits for the head of a GET's response, or for the next part of any response. A quarter of the operation's timeout leaves
+/// time for two more attempts.
+async fn within_attempt<T>(step: impl Future<Output = T>) -> Result<T, StoreFailure> {
+    let longest = Activity::current().timeout() / 4;
+    timeout(longest, step).await.map_err(|_| StoreFailure::timed_out(longest))
+}
+
+/// Reads a body into one buffer, and notes each part in `activity`. Returns `None` if it is larger than `max_bytes`.
+async fn read_body(
+    response: &mut PendingResponse<'_>,
+    max_bytes: usize,
+    activity: Option<Activity>,
+) -> Result<Option<Vec<u8>>, StoreFailure> {
     let announced = response.length().unwrap_or_default();
     if announced > max_bytes as u64 {
         return Ok(None);
     }
     let mut body = Vec::with_capacity(announced as usize);
     loop {
-        let next = timeout(SILENCE_TIMEOUT, response.next_chunk()).await;
-        match next.map_err(|_| StoreFailure::timed_out(SILENCE_TIMEOUT))? {
+        match within_attempt(response.next_chunk()).await? {
             Ok(Some(chunk)) if chunk.len() > max_bytes - body.len() => return Ok(None),
             Ok(Some(chunk)) => body.extend_from_slice(&chunk),
             Ok(None) => return Ok(Some(body)),
             Err(error) => return Err(Unavailable.because(error.to_string())),
+        }
+        if let Some(activity) = &activity {
+            activity.note();
         }
     }
 }

@@ -7,3 +7,4 @@ mod differences;
 mod responses;
 mod scripted_server;
 mod servers;
+mod slow_link;

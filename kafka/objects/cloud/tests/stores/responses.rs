@@ -78,6 +78,18 @@ async fn a_deletion_fails_if_one_of_its_keys_does() {
 }
 
 #[tokio::test]
+async fn a_locked_object_does_not_keep_the_later_ones() {
+    let server = ScriptedServer::start(|head| {
+        if head.contains("locked") { error(403, "AccessDenied", "a legal hold") } else { response(200, "", "") }
+    })
+    .await;
+    let keys: Vec<String> =
+        ["locked".to_owned()].into_iter().chain((0..50).map(|number| format!("a{number}"))).collect();
+    assert_fails(server.store("gs").delete(&keys).await, Denied, "a legal hold");
+    assert_eq!(server.requests().await.len(), keys.len());
+}
+
+#[tokio::test]
 async fn an_upload_has_a_checksum_but_no_hash() {
     let server = ScriptedServer::start(|_| response(200, "etag: \"1\"\r\n", "")).await;
     server.store("s3").put("a", [chunks("one"), chunks("two")].concat()).await.unwrap();
