@@ -209,6 +209,7 @@ pub(crate) async fn run(arguments: Arguments) -> anyhow::Result<ExitCode> {
         waiting: BTreeSet::new(),
         started: Instant::now(),
         checked: Instant::now(),
+        has_noted_bucket_wait: false,
     };
     let mut membership = arguments.group.map(|group| Membership::new(group, vec![arguments.topic]));
     let outcome = tokio::select! {
@@ -264,6 +265,8 @@ struct Reader {
     waiting: BTreeSet<TopicPartition>,
     started: Instant,
     checked: Instant,
+    /// Whether the user has been told about the current wait for the object store.
+    has_noted_bucket_wait: bool,
 }
 
 impl Reader {
@@ -412,6 +415,14 @@ impl Reader {
             || (self.until.is_some() && self.consumer.positions().is_empty() && self.waiting.is_empty())
     }
 
+    fn note_bucket_wait(&mut self) {
+        let wait = self.consumer.bucket_wait();
+        let was_noted = std::mem::replace(&mut self.has_noted_bucket_wait, wait.is_some());
+        if let Some(wait) = wait.filter(|_| !was_noted) {
+            output::note(&format!("odradek: waiting for partition {}: {wait}", wait.partition));
+        }
+    }
+
     /// Prints the records of the next response.
     async fn print_next(&mut self, client: &mut Client) -> anyhow::Result<()> {
         if !self.waiting.is_empty() && self.checked.elapsed() >= LEADER_INTERVAL {
@@ -426,6 +437,7 @@ impl Reader {
         fetched.retain(|rest| self.consumer.positions().get(&rest.partition) == Some(&rest.offset));
         if fetched.is_empty() {
             fetched = self.consumer.next(client).await?;
+            self.note_bucket_wait();
         }
         for skipped in self.consumer.take_skipped() {
             let (partition, from, to) = (skipped.partition, skipped.from, skipped.to);

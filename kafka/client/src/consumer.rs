@@ -5,6 +5,7 @@
 //! never wait behind a fetch. A partition that fails does not delay the others.
 
 mod batch_starts;
+mod bucket_waits;
 mod fetched;
 mod leader_connection;
 
@@ -22,6 +23,8 @@ use tokio::time::{Instant, sleep, timeout};
 use crate::cluster::Client;
 use crate::error::{Error, Subject, check};
 use crate::offsets::Position;
+pub use bucket_waits::BucketWait;
+use bucket_waits::BucketWaits;
 pub use fetched::{ConsumedRecord, Fetched, LargeBatch};
 pub use leader_connection::LeaderConnection;
 
@@ -72,6 +75,7 @@ pub struct Consumer {
     busy: BTreeMap<i32, Instant>,
     /// The time of the first failure of each partition, until a response has none for it.
     failing: BTreeMap<TopicPartition, Instant>,
+    bucket_waits: BucketWaits,
     /// Number of requests so far: with each one the partitions start with the next.
     rotation: usize,
     skipped: Vec<Skipped>,
@@ -102,6 +106,7 @@ impl Consumer {
             silent: BTreeSet::new(),
             busy: BTreeMap::new(),
             failing: BTreeMap::new(),
+            bucket_waits: BucketWaits::default(),
             rotation: 0,
             skipped: Vec::new(),
             response_bytes: RESPONSE_BYTES,
@@ -121,6 +126,7 @@ impl Consumer {
         self.topics = topics.into_iter().collect();
         self.next_lookup = Instant::now();
         self.failing.retain(|partition, _| positions.contains_key(partition));
+        self.bucket_waits.retain(&positions);
         self.positions = positions;
         // A response to an earlier request may begin behind a new position.
         self.requests = JoinSet::new();
@@ -131,6 +137,7 @@ impl Consumer {
     pub fn remove(&mut self, partition: &TopicPartition) {
         self.positions.remove(partition);
         self.failing.remove(partition);
+        self.bucket_waits.remove(partition);
     }
 
     /// Offset of the next record of each partition.
@@ -158,6 +165,11 @@ impl Consumer {
         self.failing.values().any(is_late) || self.busy.iter().any(|(id, since)| is_late(since) && is_leader(*id))
     }
 
+    /// The partition that has waited longest for records from the object store, if any has for a few seconds.
+    pub fn bucket_wait(&self) -> Option<BucketWait> {
+        self.bucket_waits.longest()
+    }
+
     /// Waits for the next response of any leader. The result may be empty. Can be cancelled without losing records:
     /// positions change only with [`Consumer::advance`]. The batches count in [`Client::memory`], so the caller drops
     /// them before the next call.
@@ -171,6 +183,7 @@ impl Consumer {
             self.look_up_leaders(client).await?;
         }
         self.start_requests(client);
+        self.bucket_waits.ask_leaders(client).await;
         let (leader, outcome) = match timeout(LOOKUP_INTERVAL, self.requests.join_next()).await {
             Ok(Some(Ok(done))) => done,
             // The task has panicked.
@@ -205,6 +218,7 @@ impl Consumer {
         let mut is_too_long = false;
         for partition in partitions {
             self.leaders.remove(&partition);
+            self.bucket_waits.remove(&partition);
             if self.positions.contains_key(&partition) {
                 is_too_long |= self.failing.entry(partition).or_insert_with(Instant::now).elapsed() > FAILURE_TIMEOUT;
             }
@@ -320,7 +334,10 @@ impl Consumer {
                     continue;
                 }
                 self.failing.remove(&partition);
-                fetched.extend(Fetched::new(partition, offset, data));
+                let exists = offset < data.high_watermark && !(0..=offset).contains(&data.last_stable_offset);
+                let batches = Fetched::new(partition.clone(), offset, data);
+                self.bucket_waits.note_response(&partition, offset, exists && batches.is_none());
+                fetched.extend(batches);
             }
         }
         Ok(fetched)

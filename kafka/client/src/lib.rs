@@ -43,7 +43,7 @@ mod users;
 
 pub use cluster::Client;
 pub use connection::ClientConfig;
-pub use consumer::{ConsumedRecord, Consumer, Fetched, LargeBatch, LeaderConnection, Skipped};
+pub use consumer::{BucketWait, ConsumedRecord, Consumer, Fetched, LargeBatch, LeaderConnection, Skipped};
 pub use error::{Error, Subject};
 pub use group_member::{GroupMember, GroupProtocol, must_rejoin};
 pub use groups::{Commit, Committer, GroupDescription, assigned_partitions};

@@ -126,7 +126,7 @@ impl Client {
     }
 
     /// Offsets by timestamp, from the leaders. -1 if no record has the timestamp or a later one.
-    async fn list_offsets(
+    pub(crate) async fn list_offsets(
         &mut self,
         mut missing: BTreeMap<TopicPartition, Timestamp>,
     ) -> Result<BTreeMap<TopicPartition, Offset>, Error> {

@@ -319,6 +319,7 @@ class Stream {
     if (unchecked) sentences.push(`Left out ${count(unchecked, "record")} that cannot be decoded for the filter.`);
     else if (undecoded) sentences.push("Some records are not decoded.");
     if (this.progress.waiting && !this.isOver) sentences.push("Waiting for the leader of a partition.");
+    if (this.progress.waitingForBucket && !this.isOver) sentences.push("Waiting for records from the bucket.");
     if (this.progress.waitingForMemory && !this.isOver) sentences.push("Waiting: the memory for records is at its limit.");
     // Screen readers announce the result, not each step.
     status.ariaLive = this.isOver ? "polite" : "off";

@@ -78,6 +78,7 @@ pub struct Scope {
 /// How far a search or a tail is.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
+#[expect(clippy::struct_excessive_bools, reason = "independent facts of the JSON API")]
 pub struct Progress {
     /// Number of records that were read.
     pub read: u64,
@@ -91,6 +92,8 @@ pub struct Progress {
     pub waiting: bool,
     /// Whether the reader waits because the memory that it shares with others is in use.
     pub waiting_for_memory: bool,
+    /// Whether the next records of a partition are only in the bucket, and the object store has not delivered them.
+    pub waiting_for_bucket: bool,
     /// Whether a key or a value with a schema was not decoded, so that the filter could not read its fields.
     pub undecoded: bool,
     /// Number of records that may match, but were left out because they cannot be decoded.
@@ -224,6 +227,7 @@ impl Reader {
             read,
             unchecked,
             fraction,
+            waiting_for_bucket: self.scan.bucket_wait().is_some(),
             skipped: self.progress.skipped.saturating_add(self.scan.skipped()),
             ..self.progress
         }

@@ -6,7 +6,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::{ControlFlow, Range};
 use std::time::Duration;
 
-use odradek_client::{Client, ConsumedRecord, Consumer, Error, Fetched, Isolation, Position, RecordMemory, Subject};
+use odradek_client::{
+    BucketWait, Client, ConsumedRecord, Consumer, Error, Fetched, Isolation, Position, RecordMemory, Subject,
+};
 use odradek_model::{Offset, TopicName, TopicPartition};
 use odradek_wire::ErrorCode;
 use tokio::time::{Instant, sleep};
@@ -20,6 +22,8 @@ const RESPONSE_BYTES: i32 = 1 << 20;
 const UNKNOWN_TOPIC_PAUSE: Duration = Duration::from_millis(500);
 /// How long an unknown topic is requested again. A broker that starts may not have its metadata yet.
 const UNKNOWN_TOPIC_TIMEOUT: Duration = Duration::from_secs(3);
+/// How long records from the bucket may take. It is below the console's timeouts, whose messages name other causes.
+const BUCKET_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Reads committed records, like `odradek consume`.
 #[derive(Debug)]
@@ -82,6 +86,19 @@ impl Scan {
         self.consumer.is_waiting()
     }
 
+    /// See [`Consumer::bucket_wait`].
+    pub(super) fn bucket_wait(&self) -> Option<BucketWait> {
+        self.consumer.bucket_wait()
+    }
+
+    /// Fails if a partition has waited for the object store for too long, and no other partition has had records meanwhile.
+    fn check_bucket_wait(&self) -> Result<(), Error> {
+        let is_late = |wait: &BucketWait| wait.duration.min(self.moved.elapsed()) > BUCKET_TIMEOUT;
+        let Some(wait) = self.bucket_wait().filter(is_late) else { return Ok(()) };
+        let (message, code) = (Some(wait.to_string()), ErrorCode::RequestTimedOut.code());
+        Err(Error::Refused { subject: Subject::Partition(wait.partition), code, message })
+    }
+
     /// Number of offsets that were gone when they should have been read.
     pub(super) fn skipped(&self) -> i64 {
         self.skipped
@@ -100,7 +117,8 @@ impl Scan {
     }
 
     /// Waits for the next response, which may be empty. Goes on after a retriable error of the consumer, unless no
-    /// partition has had records for the time `patience`. Can be cancelled without losing records.
+    /// partition has had records for the time `patience`. Fails if the bucket delivers nothing for too long, unless
+    /// the patience is unlimited. Can be cancelled without losing records.
     pub(super) async fn fetch(&mut self, patience: Duration) -> Result<Vec<Fetched>, Error> {
         let begun = Instant::now();
         loop {
@@ -112,7 +130,8 @@ impl Scan {
                 self.advance(index, skipped.to);
             }
             let error = match outcome {
-                Ok(fetched) if fetched.is_empty() => return Ok(fetched),
+                Ok(fetched) if fetched.is_empty() && patience == Duration::MAX => return Ok(fetched),
+                Ok(fetched) if fetched.is_empty() => return self.check_bucket_wait().map(|()| fetched),
                 Ok(fetched) => {
                     self.moved = Instant::now();
                     return Ok(fetched);
