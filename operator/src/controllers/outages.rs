@@ -86,7 +86,10 @@ fn state(view: &Result<ClusterView, KafkaError>) -> u64 {
         let counts = view.partitions;
         let controller = view.controller.map(|controller| controller.id);
         // The text of the error is left out, since it may contain the id of a request.
-        let bucket = view.tiered_storage.as_ref().map(|bucket| (bucket.store_error.is_some(), bucket.conflict_id));
+        let bucket = view
+            .tiered_storage
+            .as_ref()
+            .map(|bucket| (bucket.store_error.is_some(), bucket.conflict_id, bucket.problems.is_empty()));
         (fenced, counts.leaderless > 0, counts.under_min_in_sync > 0, controller, bucket)
     });
     triggers::hash(&state)

@@ -115,7 +115,7 @@ pub(super) fn earlier_stalled_tasks(
 }
 
 /// Turns `A for 70 s: B (3 s ago)` into `A: B`. Each reconciliation would otherwise write another status.
-fn without_durations(detail: &str) -> String {
+pub(super) fn without_durations(detail: &str) -> String {
     let detail =
         detail.strip_suffix(" s ago)").and_then(|rest| rest.rsplit_once(" (")).map_or(detail, |(text, _)| text);
     let parts = detail.split_once(" s: ").and_then(|(head, cause)| Some((head.rsplit_once(" for ")?.0, cause)));

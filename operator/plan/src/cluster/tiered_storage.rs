@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 
+use super::findings::without_durations;
 use crate::conditions::{ConditionStatus, NewCondition, new_condition};
 use crate::kafka::TieredStorageReport;
 
@@ -41,18 +42,27 @@ impl ObservedBucket {
             );
             return new_condition(CONDITION, false, "SecretMissing", message);
         }
-        if let Some(message) = self.store_error() {
+        let quoting_store = |reason: &str, message: String| {
             let same = previous.filter(|before| stable_words(&before.message).eq(stable_words(&message)));
-            return new_condition(CONDITION, false, STORE_ERROR, same.map_or(message, |before| before.message.clone()));
+            new_condition(CONDITION, false, reason, same.map_or(message, |before| before.message.clone()))
+        };
+        if let Some(message) = self.store_error() {
+            return quoting_store(STORE_ERROR, message);
         }
         if let Some(message) = self.conflict() {
             return new_condition(CONDITION, false, "Stalled", message);
         }
+        if self.responses().any(|(_, report)| report.problem_count > 0) {
+            let message = format!(
+                "some of the work with {url} needs attention{}; see `odradek tiered-storage status`",
+                self.problems()
+            );
+            return quoting_store("Degraded", message);
+        }
         if let Some(awaited) = self.awaited(previous.is_some_and(|before| before.status == "True")) {
             return new_condition(CONDITION, ConditionStatus::Unknown, PROBING, format!("waiting for {awaited}"));
         }
-        let message = format!("the brokers can write, read and list objects in {url}{}", self.problems());
-        new_condition(CONDITION, true, "Available", message)
+        new_condition(CONDITION, true, "Available", format!("the brokers can write, read and list objects in {url}"))
     }
 
     fn responses(&self) -> impl Iterator<Item = (i32, &TieredStorageReport)> {
@@ -102,10 +112,10 @@ impl ObservedBucket {
     fn problems(&self) -> String {
         let first = self.responses().filter_map(|(id, report)| Some((id, report.problems.first()?))).take(MAX_PROBLEMS);
         let mut parts: Vec<String> =
-            first.map(|(id, text)| format!("; broker {id} reports: {}", quote(text))).collect();
+            first.map(|(id, text)| format!("; broker {id} reports: {}", quote(&without_durations(text)))).collect();
         let count: i64 = self.responses().map(|(_, report)| i64::from(report.problem_count)).sum();
         if count > parts.len() as i64 {
-            parts.push(format!("; there are {count} problems in all, see `odradek health`"));
+            parts.push(format!("; there are {count} problems in all"));
         }
         parts.concat()
     }
@@ -187,6 +197,18 @@ mod tests {
     }
 
     #[test]
+    fn a_stalled_upload_is_quoted_and_its_duration_changes_nothing() {
+        let stalled = |seconds: u32| {
+            let problem =
+                format!("orders-3: upload has made no progress for {seconds} s: status 413 ({seconds} s ago)");
+            Some(TieredStorageReport { problem_count: 1, problems: vec![problem.into()], ..probed("") })
+        };
+        let first = next(None, stalled(20));
+        assert!(first.status == "False" && first.message.contains("no progress: status 413;"), "{first:?}");
+        assert_eq!(next(Some(&first), stalled(50)), first);
+    }
+
+    #[test]
     fn a_hostile_store_can_neither_hide_the_next_step_nor_control_the_terminal() {
         let message = next(None, Some(probed(&"\u{1b}[2J\né".repeat(5000)))).message;
         assert!(message.ends_with("and the store") && !message.contains(char::is_control), "{message}");
@@ -199,7 +221,7 @@ mod tests {
         let conflict =
             TieredStorageReport { conflict_id: 42, conflict_reason: "x".repeat(5000).into(), ..troubled.clone() };
         let [troubled, conflict] = [troubled, conflict].map(|report| next(None, Some(report)));
-        assert_eq!((&*troubled.reason, &*conflict.reason), ("Available", "Stalled"));
+        assert_eq!((&*troubled.reason, &*conflict.reason), ("Degraded", "Stalled"));
         assert!(conflict.message.contains("`remote.log.adopt.stall.id: \"42\"`"), "{conflict:?}");
         for Condition { message, .. } in [troubled, conflict] {
             assert!(message.contains("broker 1 reports: An object is missing; there are 3 problems"), "{message}");
