@@ -427,7 +427,7 @@ spec:
       labels:
         severity: critical
       annotations:
-        summary: "Cluster {{ $labels.odradek_cluster }} has found a missing or damaged object in its bucket."
+        summary: "Cluster {{ $labels.odradek_cluster }} has found a missing, damaged or refused object in its bucket."
         runbook_url: docs/guides/alerts.md#odradekobjectunreadable
     - alert: OdradekMetadataSnapshotOld
       expr: max by (namespace, odradek_cluster) (odradek_tiered_snapshot_age_seconds) > 1800
@@ -437,6 +437,15 @@ spec:
       annotations:
         summary: "Cluster {{ $labels.odradek_cluster }} has uploaded no snapshot of its metadata for 30 minutes."
         runbook_url: docs/guides/alerts.md#odradekmetadatasnapshotold
+    # A failure lasts until the next round, an hour later. So this needs two failures in a row.
+    - alert: OdradekBucketDeletionFails
+      expr: max by (namespace, odradek_cluster) (odradek_tiered_deletion_failed) > 0
+      for: 75m
+      labels:
+        severity: warning
+      annotations:
+        summary: "Cluster {{ $labels.odradek_cluster }} cannot delete expired objects from its bucket."
+        runbook_url: docs/guides/alerts.md#odradekbucketdeletionfails
     - alert: OdradekBackupBehind
       expr: |
         max by (namespace, odradek_cluster) (

@@ -12,8 +12,8 @@ use odradek_model::{MonotonicTime, TopicIdPartition};
 
 use crate::planted::{Planted, PlantedBug};
 
-/// Characters of an error that are kept. An error can quote several paths.
-const MAX_ERROR_LENGTH: usize = 300;
+/// Characters of an error that are kept. The URL of an object takes about 200, and the store's message follows it.
+const MAX_ERROR_LENGTH: usize = 800;
 
 /// Work that a broker does for a replica in the background.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -28,11 +28,31 @@ pub enum ReplicaTask {
     Compaction,
     /// The scrubber verifies the log.
     Verification,
+    /// The leader stores records in the bucket, and commits them.
+    Upload,
+    /// Clients or background jobs read the partition's objects.
+    RemoteRead,
+    /// A tiered replica deletes segments that the bucket has too, or that lie below the log start.
+    LocalDeletion,
 }
 
 impl ReplicaTask {
     /// All tasks.
-    pub const ALL: [Self; 5] = [Self::Replication, Self::Repair, Self::Retention, Self::Compaction, Self::Verification];
+    pub const ALL: [Self; 8] = [
+        Self::Replication,
+        Self::Repair,
+        Self::Retention,
+        Self::Compaction,
+        Self::Verification,
+        Self::Upload,
+        Self::RemoteRead,
+        Self::LocalDeletion,
+    ];
+
+    /// Whether the task belongs to tiered storage or backups, whose status reports it.
+    pub fn uses_bucket(self) -> bool {
+        matches!(self, Self::Upload | Self::RemoteRead | Self::LocalDeletion)
+    }
 
     /// The name in metrics and messages.
     pub fn name(self) -> &'static str {
@@ -42,6 +62,9 @@ impl ReplicaTask {
             Self::Retention => "retention",
             Self::Compaction => "compaction",
             Self::Verification => "verification",
+            Self::Upload => "upload",
+            Self::RemoteRead => "remote read",
+            Self::LocalDeletion => "local deletion",
         }
     }
 }
@@ -90,6 +113,8 @@ impl PendingTask {
     /// What is wrong, if the task is stalled.
     fn describe(&self, task: ReplicaTask, timeout_ms: i64, now: MonotonicTime) -> Option<String> {
         let seconds = |time| now.millis_since(time) / 1000;
+        // The timeout allows for a request between brokers and its retry. A store that fails has been retried much sooner.
+        let timeout_ms = if task.uses_bucket() && self.error.is_some() { timeout_ms / 4 } else { timeout_ms };
         if now.millis_since(self.since) >= timeout_ms {
             let cause = match &self.error {
                 Some((error, at)) => format!("{error} ({} s ago)", seconds(*at)),

@@ -94,7 +94,13 @@ impl Broker {
             let topic = (*image.topic_by_id(key.topic)?.name).into();
             Some(ReplicaFinding { topic, partition_index: key.partition, detail: description.into() })
         };
-        self.replica_manager.stalls().into_iter().filter_map(finding).collect()
+        // The report of tiered storage contains the other tasks.
+        self.replica_manager
+            .stalls()
+            .into_iter()
+            .filter(|stall| !stall.task.uses_bucket())
+            .filter_map(finding)
+            .collect()
     }
 
     fn refused_truncations(&self) -> Vec<ReplicaFinding> {

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 //! The cluster's part of the object store. This is the only module that calls the store.
 //!
-//! Each call is one attempt with a deadline, and is counted for the metrics. Callers back off and retry, for example with
+//! Each call is one attempt that times out on silence, and is counted for the metrics. Callers back off and retry, for example with
 //! `Bucket::with_retries`.
 
 use std::collections::{BTreeMap, VecDeque};
@@ -13,15 +13,19 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use odradek_metadata::BrokerSettings;
-use odradek_model::{ClusterId, MonotonicTime, Offset, TopicIdPartition};
+use odradek_model::{ClusterId, MonotonicTime, Offset, Planted, TopicIdPartition};
 use odradek_objects::{
     MAX_DELETE_KEYS, MAX_PAGE_ITEMS, MAX_READ_BYTES, ObjectStore, Operation, StoreErrorKind, StoreFuture, StoreUrl,
+    with_silence_timeout,
 };
 use odradek_platform::clock::Clock;
 use odradek_platform::threads::{ThreadPool, finished};
+use odradek_tiering::PlantedBug;
 pub use odradek_tiering::RemoteError;
 use odradek_tiering::keys::{ParsedKey, parse_key};
 use parking_lot::Mutex;
+
+use crate::failing_reads::{FailingRead, FailingReads, ObjectRead};
 
 /// A condition for listing, writing or deleting objects. It is a trait because its check reads the store through a
 /// [`Bucket`] of its own.
@@ -73,7 +77,7 @@ pub struct BucketStats {
     pub list: RequestCounts,
     /// Deletions, each of up to 1,000 objects.
     pub delete: RequestCounts,
-    /// How often a live object was found missing or damaged. It keeps rising for as long as readers need such an object.
+    /// How often a live object was found missing, damaged or refused. It keeps rising for as long as readers need such an object.
     pub unreadable_total: u64,
     /// One sentence each for up to ten such objects of the last 15 minutes.
     pub unreadable: Vec<String>,
@@ -111,8 +115,10 @@ pub struct Bucket {
     reports: Mutex<VecDeque<Report>>,
     /// See [`Self::take_unreadable_offsets`].
     unreadable_offsets: Mutex<BTreeMap<TopicIdPartition, Range<Offset>>>,
+    failing_reads: Mutex<FailingReads>,
     pool: OnceLock<ThreadPool>,
     format_check: Option<Box<dyn Precondition>>,
+    pub(crate) planted: Planted<PlantedBug>,
 }
 
 impl Bucket {
@@ -138,8 +144,10 @@ impl Bucket {
             stats: Mutex::default(),
             reports: Mutex::default(),
             unreadable_offsets: Mutex::default(),
+            failing_reads: Mutex::new(FailingReads::new(settings)),
             pool: OnceLock::new(),
             format_check: None,
+            planted: Planted::default(),
         }
     }
 
@@ -178,8 +186,10 @@ impl Bucket {
             Some(length @ 1..=MAX_READ_BYTES) => length,
             _ => return Err(self.damaged(key, format!("the range {range:?} is invalid"))),
         };
-        let full_key = self.full_key(key);
-        let bytes = self.call(Operation::Get, &full_key, self.store.get_range(&full_key, range)).await?;
+        let (full_key, answers_before) = (self.full_key(key), self.failing_reads.lock().answers());
+        let result = self.call(Operation::Get, &full_key, self.store.get_range(&full_key, range.clone())).await;
+        self.note_read(key, range, result.as_ref().err(), answers_before);
+        let bytes = result?;
         if bytes.len() as u64 != length {
             self.stats.lock().get.errors += 1;
             return Err(self.damaged(key, format!("the store returned {} bytes instead of {length}", bytes.len())));
@@ -295,6 +305,32 @@ impl Bucket {
         std::mem::take(&mut *self.unreadable_offsets.lock())
     }
 
+    /// The partitions whose reads keep failing.
+    pub(crate) fn failing_reads(&self) -> BTreeMap<TopicIdPartition, FailingRead> {
+        self.failing_reads.lock().lasting(self.clock.monotonic())
+    }
+
+    fn note_read(&self, key: &str, range: Range<u64>, error: Option<&RemoteError>, answers_before: u64) {
+        let read = match parse_key(key) {
+            ParsedKey::Object(partition, name) => Some(ObjectRead { partition, object_id: name.id, range }),
+            ParsedKey::Snapshot(_) | ParsedKey::Probe | ParsedKey::Unknown => None,
+        };
+        let Some(RemoteError::Unavailable(error)) = error else {
+            return self.failing_reads.lock().note_answer(read.as_ref());
+        };
+        let Some(read) = read.filter(|_| !self.planted.has(PlantedBug::FailingReadUnreported)) else { return };
+        let is_refused = self.failing_reads.lock().note_failure(read, error, answers_before, self.clock.monotonic());
+        if is_refused {
+            self.stats.lock().unreadable_total += 1;
+            tracing::error!(%error, "the store refuses one object although it returns others; its readers wait");
+        }
+    }
+
+    /// How long a request may transfer nothing.
+    pub(crate) fn timeout(&self) -> Duration {
+        self.timeout
+    }
+
     /// The counts of requests, and the unreadable objects.
     pub fn stats(&self) -> BucketStats {
         let now = self.clock.monotonic();
@@ -330,16 +366,21 @@ impl Bucket {
 
     async fn call<T>(&self, operation: Operation, key: &str, request: StoreFuture<'_, T>) -> Result<T, RemoteError> {
         self.stats.lock().counts_mut(operation).requests += 1;
-        let error = match tokio::time::timeout(self.timeout, request).await {
-            Ok(Ok(response)) => return Ok(response),
-            Ok(Err(error)) => match (operation, error.kind) {
+        let outcome = if self.planted.has(PlantedBug::TimeoutIgnoresProgress) {
+            tokio::time::timeout(self.timeout, request).await.ok()
+        } else {
+            with_silence_timeout(self.timeout, request).await
+        };
+        let error = match outcome {
+            Some(Ok(response)) => return Ok(response),
+            Some(Err(error)) => match (operation, error.kind) {
                 (Operation::Get, StoreErrorKind::NotFound) => RemoteError::Missing { key: key.to_owned() },
                 (Operation::Get, StoreErrorKind::TooShort | StoreErrorKind::TooLarge) => {
                     RemoteError::Damaged { key: key.to_owned(), reason: error.reason }
                 }
                 _ => RemoteError::Unavailable(error.to_string()),
             },
-            Err(_) => RemoteError::Unavailable(format!(
+            None => RemoteError::Unavailable(format!(
                 "cannot {} {key}: the store did not respond within {} ms (remote.log.request.timeout.ms)",
                 operation.name(),
                 self.timeout.as_millis()

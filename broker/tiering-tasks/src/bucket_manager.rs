@@ -93,6 +93,8 @@ pub struct BucketManagerStatus {
     pub kept_objects: u64,
     /// The number of prefixes in the bucket that the metadata does not know.
     pub unknown_prefixes: u64,
+    /// Whether the last round of deletions has failed.
+    pub has_failed_deletion: bool,
     /// Descriptions of at most ten failures and findings.
     pub problems: Vec<String>,
 }
@@ -185,6 +187,7 @@ impl BucketManager {
             delete_lag_bytes: progress.delete_lag_bytes,
             kept_objects: progress.findings.kept_objects(),
             unknown_prefixes: progress.findings.unknown_prefixes(),
+            has_failed_deletion: progress.failures.contains_key(deletions::WORK),
             problems,
         }
     }

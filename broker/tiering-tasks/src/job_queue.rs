@@ -1,18 +1,23 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Lets partitions take turns at one kind of job, and backs off after failures.
+//! Lets topics take turns at one kind of job, and then the partitions of each topic. Backs off after failures.
 //!
 //! A waiting partition is only a key. Its job is planned when its turn comes, so an outage of the store leaves neither
 //! outdated plans nor a task for each partition.
 use std::collections::{BTreeMap, BTreeSet};
-use std::ops::Bound;
+use std::ops::{Bound, RangeInclusive};
 use std::time::Duration;
 
 use odradek_metadata::BrokerSettings;
-use odradek_model::{MonotonicTime, TopicIdPartition};
+use odradek_model::{MonotonicTime, TopicId, TopicIdPartition};
 
 /// The jobs of one kind that run at a time. With 50 ms for each request, they serve 80 partitions a second. 10,000 slow
 /// partitions need 11 uploads a second.
 pub(crate) const MAX_RUNNING_JOBS: usize = 4;
+
+/// The keys of all partitions of a topic.
+pub(crate) fn partitions_of(topic: TopicId) -> RangeInclusive<TopicIdPartition> {
+    TopicIdPartition { topic, partition: 0 }..=TopicIdPartition { topic, partition: i32::MAX }
+}
 
 /// A wait that doubles with each failure in a row.
 #[derive(Clone, Copy, Debug)]
@@ -45,7 +50,9 @@ pub(crate) struct JobQueue {
     failed: BTreeMap<TopicIdPartition, (Duration, MonotonicTime)>,
     /// The partition that may start a job now.
     turn: Option<TopicIdPartition>,
-    last_turn: Option<TopicIdPartition>,
+    last_topic: Option<TopicId>,
+    /// The partition that had the last turn, for each topic with waiting partitions.
+    last_partitions: BTreeMap<TopicId, i32>,
 }
 
 impl JobQueue {
@@ -56,7 +63,8 @@ impl JobQueue {
             running: BTreeSet::new(),
             failed: BTreeMap::new(),
             turn: None,
-            last_turn: None,
+            last_topic: None,
+            last_partitions: BTreeMap::new(),
         }
     }
 
@@ -76,20 +84,44 @@ impl JobQueue {
     /// Notes that a partition wants no job. A running job continues.
     pub(crate) fn withdraw(&mut self, key: TopicIdPartition) {
         self.turn = self.turn.filter(|turn| *turn != key);
-        self.waiting.remove(&key);
+        self.stop_waiting(key);
         self.failed.remove(&key);
     }
 
     /// Gives the turn to the next waiting partition. [`Self::admit`] or [`Self::withdraw`] must follow for it.
     pub(crate) fn next_turn(&mut self) -> Option<TopicIdPartition> {
+        self.next_turn_among(|_| true)
+    }
+
+    /// As [`Self::next_turn`], but passes over the topics that may not start a job now.
+    pub(crate) fn next_turn_among(&mut self, may_start: impl Fn(TopicId) -> bool) -> Option<TopicIdPartition> {
         if self.running.len() >= MAX_RUNNING_JOBS {
             return None;
         }
-        let after = self.last_turn.map_or(Bound::Unbounded, Bound::Excluded);
-        let key = *self.waiting.range((after, Bound::Unbounded)).next().or(self.waiting.first())?;
-        self.waiting.remove(&key);
-        (self.turn, self.last_turn) = (Some(key), Some(key));
+        let first = self.waiting_topic_after(self.last_topic)?;
+        let next = |topic: &TopicId| self.waiting_topic_after(Some(*topic)).filter(|next| *next != first);
+        let topic = std::iter::successors(Some(first), next).find(|topic| may_start(*topic))?;
+        let (mut waiting, last) = (self.waiting.range(partitions_of(topic)), self.last_partitions.get(&topic));
+        let later = last.and_then(|&partition| {
+            self.waiting.range((Bound::Excluded(TopicIdPartition { topic, partition }), Bound::Unbounded)).next()
+        });
+        let key = *later.filter(|key| key.topic == topic).or_else(|| waiting.next())?;
+        self.last_partitions.insert(topic, key.partition);
+        self.stop_waiting(key);
+        (self.turn, self.last_topic) = (Some(key), Some(topic));
         Some(key)
+    }
+
+    /// The next topic with a waiting partition. The first topic follows the last one.
+    fn waiting_topic_after(&self, topic: Option<TopicId>) -> Option<TopicId> {
+        let after = topic.map_or(Bound::Unbounded, |topic| Bound::Excluded(*partitions_of(topic).end()));
+        Some(self.waiting.range((after, Bound::Unbounded)).next().or(self.waiting.first())?.topic)
+    }
+
+    fn stop_waiting(&mut self, key: TopicIdPartition) {
+        if self.waiting.remove(&key) && self.waiting.range(partitions_of(key.topic)).next().is_none() {
+            self.last_partitions.remove(&key.topic);
+        }
     }
 
     /// Ends the job of a partition. Without progress, its next job has to wait for a back-off.
@@ -104,6 +136,10 @@ impl JobQueue {
 
     pub(crate) fn is_running(&self, key: TopicIdPartition) -> bool {
         self.running.contains(&key)
+    }
+
+    pub(crate) fn has_failed(&self, key: TopicIdPartition) -> bool {
+        self.failed.contains_key(&key)
     }
 
     /// The end of a partition's back-off, unless it has passed.

@@ -13,6 +13,7 @@ pub mod bucket_manager;
 pub mod chain;
 mod context;
 mod download;
+mod failing_reads;
 mod footer_cache;
 mod format_check;
 mod inquiry;

@@ -4,8 +4,10 @@
 //! The scheduler works in rounds. A round takes the outcomes of finished jobs, visits replicas, and returns new jobs. It
 //! runs on a thread that may read an index from the disk, but leaves every request and every write to a job. Each kind of
 //! job has its own queue, so a store that hangs delays no proposal, no deletion below the log start and no update of a backlog.
+mod failed_uploads;
 mod last_copies;
 mod outcomes;
+mod stalls;
 mod switching_off;
 mod visit;
 
@@ -23,17 +25,14 @@ use odradek_platform::threads::finished;
 use odradek_replication::Throttle;
 use odradek_tiering::Footer;
 use odradek_tiering::retention::early_deletions;
-use odradek_tiering::upload::{TieredLeader, UploadRules};
+use odradek_tiering::upload::{TieredLeader, UploadLane, UploadPlaces, UploadRules};
 use tokio_util::sync::DropGuard;
 
+use self::failed_uploads::FailedUploads;
 use self::outcomes::Outcome;
 use crate::context::Context;
 use crate::footer_cache::FooterCache;
-use crate::job_queue::{BackOff, JobQueue};
-
-/// The objects that are being built or stored at a time. Memory limits large objects earlier. With 100 ms for each PUT, this
-/// number allows 160 small objects a second.
-const MAX_UPLOADS: usize = 16;
+use crate::job_queue::{BackOff, JobQueue, partitions_of};
 
 /// How long the controller may take for a batch of proposals. Their leaders repeat them afterwards.
 const PROPOSAL_TIMEOUT: Duration = Duration::from_secs(5);
@@ -161,9 +160,9 @@ struct Scheduler {
     rules: UploadRules,
     throttle: Throttle,
     footers: FooterCache,
-    /// The number of objects that are being built or stored, and their memory.
-    uploads: usize,
-    upload_bytes: usize,
+    /// The objects that are being built or stored.
+    places: UploadPlaces,
+    failed_uploads: FailedUploads,
     /// When the periodic checks run next, and the image that they last saw.
     next_check_at: MonotonicTime,
     checked_image: Arc<Image>,
@@ -211,8 +210,8 @@ impl Scheduler {
             rules,
             throttle: Throttle::new(u64::MAX, now),
             footers: FooterCache::new(eighth),
-            uploads: 0,
-            upload_bytes: 0,
+            places: UploadPlaces::new(rules.object_bytes as usize, context.memory_bytes),
+            failed_uploads: FailedUploads::new(back_off),
             next_check_at: now,
             checked_image: context.replicas.image(),
             metadata_end: 0,
@@ -247,6 +246,7 @@ impl Scheduler {
             self.find_removed_replicas(&image);
             self.check_clock();
             self.check_volume(&image);
+            self.watch_reads();
         }
         if self.rules != old_rules {
             self.to_visit.extend(self.tracked.iter().filter(|(_, tracked)| tracked.has_backlog).map(|(key, _)| *key));
@@ -259,7 +259,7 @@ impl Scheduler {
             self.visit(key);
         }
         self.send_proposals(&image);
-        self.context.report.lock().upload_memory_bytes = self.upload_bytes + self.footers.bytes();
+        self.context.report.lock().upload_memory_bytes = self.places.bytes() + self.footers.bytes();
         if is_check_due {
             self.next_check_at = MonotonicTime(self.now().0.saturating_add(self.rules.pause_ms));
         }
@@ -274,12 +274,16 @@ impl Scheduler {
     /// The next replica that may start a job for which it has been waiting.
     fn next_turn(&mut self) -> Option<TopicIdPartition> {
         let now = self.now();
-        let needed_bytes = self.upload_bytes + self.footers.bytes() + self.rules.object_bytes as usize;
-        // An object with one huge batch may exceed the memory, but then no further upload starts.
-        let has_room = self.uploads == 0 || (self.uploads < MAX_UPLOADS && needed_bytes <= self.context.memory_bytes);
-        let may_build = has_room && self.throttle.wait_until(now).is_none();
+        let is_throttled = self.throttle.wait_until(now).is_some();
+        let has_room = |lane| !is_throttled && self.places.has_room(lane, self.footers.bytes());
+        let has_failing_room = has_room(UploadLane::Failing) && !self.failed_uploads.is_empty();
+        let may_build = has_room(UploadLane::Healthy) || has_failing_room;
         let [others @ .., builds] = self.queues.all();
-        others.into_iter().chain(may_build.then_some(builds)).find_map(JobQueue::next_turn)
+        let turn = others.into_iter().find_map(JobQueue::next_turn);
+        if turn.is_some() || !may_build {
+            return turn;
+        }
+        builds.next_turn_among(|topic| has_room(self.failed_uploads.lane_of(topic)))
     }
 
     fn current_number(&self, image: &Image, name: &str) -> i64 {
@@ -311,7 +315,7 @@ impl Scheduler {
     /// A replica that was deleted or moved away is on no worklist, but needs a last visit to be forgotten.
     fn find_removed_replicas(&mut self, image: &Arc<Image>) {
         for topic in image.topics_changed_since(&self.checked_image) {
-            let keys = TopicIdPartition { topic, partition: 0 }..=TopicIdPartition { topic, partition: i32::MAX };
+            let keys = partitions_of(topic);
             let local = self.context.replicas.topic_by_id(topic);
             let is_removed =
                 |key: &TopicIdPartition| local.as_ref().is_none_or(|local| local.partition(key.partition).is_none());

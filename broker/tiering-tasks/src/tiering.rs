@@ -11,7 +11,7 @@ use odradek_peers::controller::ControllerHandle;
 use odradek_peers::{ControllerClient, Peers};
 use odradek_platform::clock::Random;
 use odradek_platform::failure::FatalFailure;
-use odradek_replication_tasks::{ReplicaManager, Replicas};
+use odradek_replication_tasks::{ReplicaManager, Replicas, Stall};
 use odradek_wire::private::{BackupStepRequest, BackupStepResponse};
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
@@ -226,9 +226,18 @@ impl Tiering {
     /// The current state, from memory.
     pub fn status(&self) -> TieringStatus {
         let (bucket, bucket_manager) = (self.context.bucket.stats(), self.bucket_manager.status());
+        let mut stalls = self.context.replica_manager.stalls();
+        stalls.retain(|stall| stall.task.uses_bucket());
+        let describe = |stall: &Stall| {
+            let replica = self.context.replicas.replica(stall.key)?;
+            Some(format!("{}-{}: {}", replica.topic, replica.index, stall.description))
+        };
+        // An outage stalls each partition, which must not hide the other problems.
+        let stalled: Vec<String> = stalls.iter().filter_map(describe).take(MAX_PROBLEMS).collect();
         let report = self.context.report.lock();
         let problems = report.blocked.values().chain(&bucket.unreadable).chain(&bucket_manager.problems);
-        let problems = problems.take(MAX_PROBLEMS).cloned().collect();
+        let problem_count = problems.clone().count() + stalls.len();
+        let problems = problems.chain(&stalled).take(MAX_PROBLEMS).cloned().collect();
         TieringStatus {
             is_probed: report.probe.is_some(),
             store_error: report.probe.clone().and_then(Result::err),
@@ -236,7 +245,7 @@ impl Tiering {
             gaps_total: report.gaps_total,
             early_deleted_bytes: report.early_deleted_bytes,
             upload_memory_bytes: report.upload_memory_bytes,
-            problem_count: report.blocked.len() + bucket.unreadable.len() + bucket_manager.problems.len(),
+            problem_count,
             problems,
             bucket,
             bucket_manager,

@@ -1,16 +1,18 @@
 // SPDX-License-Identifier: Apache-2.0
 //! Builds a planned object from the local log, and stores it in the bucket.
+use std::hash::{DefaultHasher, Hasher as _};
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use odradek_log::{ProducerSnapshot, ReadError};
-use odradek_model::{LeaderEpoch, Offset, Timestamp};
+use odradek_model::{LeaderEpoch, ObjectEntry, Offset, Timestamp};
 use odradek_platform::threads::finished;
 use odradek_replication_tasks::{Replica, TieredFacts};
 use odradek_tiering::keys::object_key;
 use odradek_tiering::upload::{DraftError, DraftParts, ObjectDraft, UploadKind, UploadPlan};
-use odradek_tiering::{Footer, ObjectBuilder, ObjectList};
+use odradek_tiering::{Footer, ObjectBuilder, ObjectList, PlantedBug};
+use tokio::time::Instant;
 
 use crate::bucket::RemoteError;
 use crate::chain;
@@ -24,7 +26,7 @@ const READ_BYTES: usize = 1 << 20;
 /// Why no object was built.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum BuildError {
-    /// The log has changed, or the store is down, which the probe reports.
+    /// The log has changed, or the store does not return the previous footer.
     #[error("{0}")]
     Transient(String),
     /// The uncommitted object before this one was stored, but cannot be read back.
@@ -73,6 +75,22 @@ enum Earlier {
     List(ObjectList),
 }
 
+/// What it takes to build an object again under the same key.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) struct SentObject {
+    pub(crate) entry: ObjectEntry,
+    /// A hash of the footer, which contains the checksums of all blocks.
+    footer_hash: u64,
+}
+
+impl SentObject {
+    pub(crate) fn new(entry: ObjectEntry, object: &[u8]) -> Self {
+        let mut hasher = DefaultHasher::new();
+        hasher.write(&object[entry.record_bytes as usize..]);
+        Self { entry, footer_hash: hasher.finish() }
+    }
+}
+
 /// The job that builds one object.
 #[derive(Debug)]
 pub(crate) struct Build {
@@ -84,6 +102,8 @@ pub(crate) struct Build {
     pub(crate) plan: UploadPlan,
     /// The footer of the previous object, if it is in memory. Otherwise that object is in the bucket.
     pub(crate) previous: Option<Arc<Footer>>,
+    /// The partition's last object, if its PUT has failed.
+    pub(crate) failed: Option<SentObject>,
     /// The limit for the batches. Only a single batch may exceed it.
     pub(crate) max_bytes: usize,
     /// An estimate of their size that is not too low.
@@ -141,16 +161,34 @@ impl Build {
         Ok(())
     }
 
-    /// Blocks.
+    /// Repeats the failed object if that yields the same bytes, because a key must never get other content. Blocks.
     fn build(&self, earlier: &Earlier) -> Result<(Bytes, Footer), BuildError> {
-        let Context { settings, replicas, random, .. } = &*self.context;
-        let now_ms = replicas.clock.now_ms();
+        let UploadPlan { position, up_to, .. } = self.plan;
+        if let Some(failed @ SentObject { entry: ObjectEntry { name, created_ms, .. }, .. }) = self.failed
+            && name.base == position.base
+            && name.end <= up_to
+            && let Ok((bytes, footer)) = self.build_as(earlier, name.id, name.end, created_ms)
+            && SentObject::new(footer.entry, &bytes) == failed
+        {
+            return Ok((bytes, footer));
+        }
+        self.build_as(earlier, self.context.random.number(), up_to, self.context.replicas.clock.now_ms())
+    }
+
+    fn build_as(
+        &self,
+        earlier: &Earlier,
+        random: u64,
+        up_to: Offset,
+        now_ms: Timestamp,
+    ) -> Result<(Bytes, Footer), BuildError> {
+        let settings = &self.context.settings;
         let parts = DraftParts {
             key: self.replica.key(),
             topic_name: self.replica.topic.to_string(),
             position: self.plan.position,
             leader_epoch: self.leader_epoch,
-            random: random.number(),
+            random,
             log_start: self.facts.state.log_start,
             epochs: self.facts.epochs.clone(),
             producers: self.producers(earlier, now_ms)?,
@@ -162,7 +200,7 @@ impl Build {
         // A gap lists only the aborted transactions that are still open at its end.
         let (from, end) = match self.plan.kind {
             UploadKind::Gap => (self.plan.up_to, self.plan.up_to),
-            UploadKind::Full | UploadKind::Partial => (self.plan.position.base, self.fill(&mut draft)?),
+            UploadKind::Full | UploadKind::Partial => (self.plan.position.base, self.fill(&mut draft, up_to)?),
         };
         let list = match earlier {
             Earlier::Footer(footer) => &footer.list,
@@ -196,9 +234,9 @@ impl Build {
         }
     }
 
-    /// Adds batches until the object is full or the plan ends. Returns the end of the object.
-    fn fill(&self, draft: &mut ObjectDraft) -> Result<Offset, BuildError> {
-        let (reader, base, up_to) = (&self.facts.reader, self.plan.position.base, self.plan.up_to);
+    /// Adds batches until the object is full or has reached `up_to`. Returns the end of the object.
+    fn fill(&self, draft: &mut ObjectDraft, up_to: Offset) -> Result<Offset, BuildError> {
+        let (reader, base) = (&self.facts.reader, self.plan.position.base);
         let mut next = base;
         while next < up_to && draft.record_bytes() < self.max_bytes {
             let free_bytes = self.max_bytes - draft.record_bytes();
@@ -228,12 +266,33 @@ impl Build {
     }
 }
 
-/// Repeats a PUT with the same key and bytes until it succeeds. The caller drops the future once the object is not needed.
-pub(crate) async fn store(context: &Context, key: &str, object: Bytes) {
+/// How a PUT has ended.
+#[derive(Debug)]
+pub(crate) enum PutResult {
+    Stored {
+        /// Whether the PUT would have ended within the timeout even at half its speed.
+        is_quick: bool,
+    },
+    Failed {
+        error: RemoteError,
+        /// Whether the last attempt has lasted for the whole timeout.
+        is_timeout: bool,
+    },
+}
+
+/// Stores an object. Repeats the PUT only for the time of the first two back-offs, since other uploads may need its place.
+pub(crate) async fn store(context: &Context, key: &str, object: &Bytes) -> PutResult {
     let (back_off, mut wait) = (BackOff::new(&context.settings), Duration::ZERO);
-    while let Err(error) = context.bucket.put(key, object.clone()).await {
-        if wait.is_zero() {
-            tracing::warn!(%error, "upload failed; the records stay on the volume until a retry succeeds");
+    let first_wait = back_off.after(wait);
+    let (retry_time, timeout) = (first_wait.saturating_add(back_off.after(first_wait)), context.bucket.timeout());
+    let first_started = Instant::now();
+    loop {
+        let started = Instant::now();
+        let Err(error) = context.bucket.put(key, object.clone()).await else {
+            return PutResult::Stored { is_quick: started.elapsed() < timeout / 2 };
+        };
+        if first_started.elapsed() >= retry_time && !context.bucket.planted.has(PlantedBug::FailingUploadKeepsPlace) {
+            return PutResult::Failed { error, is_timeout: started.elapsed() >= timeout };
         }
         wait = back_off.after(wait);
         tokio::time::sleep(wait).await;

@@ -14,6 +14,12 @@ pub enum PlantedBug {
     AbortedMissingFromFooter,
     /// The leader sends a proposal only once, even if the metadata never shows it.
     ProposalNotRepeated,
+    /// A request to the store has a fixed deadline, however well its transfer proceeds.
+    TimeoutIgnoresProgress,
+    /// A failing upload is repeated in its place until it succeeds.
+    FailingUploadKeepsPlace,
+    /// Only the probe reports the errors of reads.
+    FailingReadUnreported,
     /// The leader continues a chain although compaction has removed tombstones above the chain's end.
     ChainContinuedBelowRemovalOffset,
     /// Switching off raises the log start to the leader's local start, even if a follower has earlier records.

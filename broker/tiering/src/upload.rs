@@ -7,6 +7,7 @@
 mod backup;
 mod draft;
 mod missing;
+mod places;
 mod schedule;
 mod switch;
 #[cfg(test)]
@@ -26,6 +27,7 @@ use self::backup::Backup;
 pub use self::backup::backup_diverges;
 pub use self::draft::{DraftError, DraftParts, ObjectDraft};
 pub use self::missing::{Inquiry, MissingReason, MissingRecords, ReplicaAnswer, Verdict};
+pub use self::places::{UploadLane, UploadPlace, UploadPlaces};
 use self::schedule::{Ages, Due};
 pub use self::switch::Survey;
 use self::switch::Switch;
@@ -330,6 +332,17 @@ impl TieredLeader {
     pub fn drop_uploads(&mut self) {
         self.uncommitted = Uncommitted::default();
         self.position = None;
+    }
+
+    /// Forgets an object whose PUT has failed, and the objects that continue it.
+    pub fn drop_uploads_from(&mut self, name: &ObjectName) {
+        self.uncommitted.drop_from(name);
+        self.position = None;
+    }
+
+    /// Whether the leader has sent a proposal that the metadata does not show yet.
+    pub fn awaits_commit(&self) -> bool {
+        self.sent.is_some()
     }
 
     /// Takes the verdict of an inquiry. Returns whether the leader now gives up these records.

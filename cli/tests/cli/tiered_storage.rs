@@ -3,12 +3,12 @@
 use std::fs;
 use std::process::Command;
 
-use odradek_harness::{ProxyApi, wait_until};
+use odradek_harness::{Process, ProxyApi, TIMEOUT, wait_until};
 use serde_json::{Value, json};
 
 use crate::assert_has;
 use crate::http::{Console, NOTHING};
-use crate::process::{Dev, error_line, run};
+use crate::process::{BINARY, Dev, error_line, run};
 
 const TIERED: &str = "--set=remote.storage.enable=true";
 const SHORT_INTERVALS: [&str; 5] = [
@@ -93,6 +93,29 @@ fn the_rest_proxy_returns_no_empty_page_for_records_in_a_failing_store() {
     assert_eq!(api.get(&format!("{path}?from=1")).unwrap()["records"], json!([]));
     fs::rename(&away, &bucket).unwrap();
     assert_eq!(api.get(&format!("{path}?waitMs=20000")).unwrap()["next"], 1);
+}
+
+#[test]
+fn a_consumer_says_that_it_waits_for_the_bucket_and_health_names_the_partition() {
+    let folder = tempfile::tempdir().unwrap();
+    let [bucket, away] = ["bucket", "away"].map(|name| folder.path().join(name));
+    fs::create_dir(&bucket).unwrap();
+    let dev = start(&[&format!("--tiered-storage=file://{}", bucket.display()), "--set=replica.lag.time.max.ms=5000"]);
+    create_topic(&dev);
+    dev.ok_with(&["produce", "orders"], b"a\n");
+    wait_until_only_remote(&dev);
+    fs::rename(&bucket, &away).unwrap();
+    let mut command = Command::new(BINARY);
+    command.args(["consume", "orders", "--from=beginning", "--exit-at-end", "--bootstrap-server", dev.bootstrap()]);
+    let mut consumer = Process::start("odradek", command, &folder.path().join("log")).unwrap();
+    wait_until("the consumer explains its wait", || consumer.log_tail().contains("are only in the bucket"));
+    wait_until("the read is reported", || {
+        let health = dev.run_with(&["health"], b"").stdout;
+        String::from_utf8_lossy(&health).contains("orders-0: remote read has made no progress")
+    });
+    fs::rename(&away, &bucket).unwrap();
+    assert!(consumer.wait(TIMEOUT).unwrap().success(), "{}", consumer.log_tail());
+    wait_until("the report ends", || status(&dev)["problems"] == json!([]));
 }
 
 #[test]

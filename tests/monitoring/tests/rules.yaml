@@ -935,11 +935,11 @@ tests:
     exp_alerts:
     - exp_labels: {severity: critical, odradek_cluster: bad}
       exp_annotations:
-        summary: Cluster bad has found a missing or damaged object in its bucket.
+        summary: Cluster bad has found a missing, damaged or refused object in its bucket.
         runbook_url: docs/guides/alerts.md#odradekobjectunreadable
     - exp_labels: {severity: critical, odradek_cluster: new}
       exp_annotations:
-        summary: Cluster new has found a missing or damaged object in its bucket.
+        summary: Cluster new has found a missing, damaged or refused object in its bucket.
         runbook_url: docs/guides/alerts.md#odradekobjectunreadable
 
 - name: snapshots of the metadata stop
@@ -956,6 +956,21 @@ tests:
       exp_annotations:
         summary: Cluster bad has uploaded no snapshot of its metadata for 30 minutes.
         runbook_url: docs/guides/alerts.md#odradekmetadatasnapshotold
+
+- name: two rounds of deletions fail
+  interval: 1m
+  input_series:
+  - {series: 'odradek_tiered_deletion_failed{odradek_cluster="bad",instance="bad-0-0"}', values: 0 1x90}
+  - {series: 'odradek_tiered_deletion_failed{odradek_cluster="good",instance="good-0-0"}', values: 0 1x62 0x27}
+  alert_rule_test:
+  - {alertname: OdradekBucketDeletionFails, eval_time: 75m, exp_alerts: []}
+  - alertname: OdradekBucketDeletionFails
+    eval_time: 76m
+    exp_alerts:
+    - exp_labels: {severity: warning, odradek_cluster: bad}
+      exp_annotations:
+        summary: Cluster bad cannot delete expired objects from its bucket.
+        runbook_url: docs/guides/alerts.md#odradekbucketdeletionfails
 
 - name: objects are kept
   interval: 1m

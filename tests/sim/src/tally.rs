@@ -286,6 +286,12 @@ happenings! {
     TIERED_RARE {
         /// A live object was missing, truncated or corrupt for a while.
         ObjectDamaged,
+        /// The link to the store was slow, or the store refused some requests.
+        PartialStoreFault,
+        /// Such a fault lasted, and the brokers coped with it.
+        LastingFaultChecked,
+        /// A broker reported work that the store kept refusing, with the store's message.
+        RefusalReported,
         ProposalLost,
         /// A fetch below the local start got neither records nor an error.
         RemoteReadPending,
@@ -325,6 +331,10 @@ happenings! {
         AdoptionExcused,
         /// A consumer with long pauses got remote records together with local ones.
         SlowConsumerAdvanced,
+        /// A leader or the controller kept changing during a lasting fault of the store, so its effects were not checked.
+        LastingFaultExcused,
+        /// A broker with a backlog used its slow link well.
+        SlowUplinkUsed,
     }
     /// In the histories with backups and restores.
     BACKUP {

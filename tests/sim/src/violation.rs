@@ -272,6 +272,8 @@ pub enum ViolationKind {
     SlowConsumerStarved,
     /// Switching tiered storage off has deleted records that an in-sync replica has on its volume.
     SwitchDeletedLocalRecords,
+    /// A broker gives up transfers that proceed on a slow link to the store, or leaves the link idle despite a backlog.
+    StoreLinkWasted,
     /// After the faults, a replica does not know a producer whose batches are in the bucket.
     ProducerStateLost,
     /// After the faults, the bucket contains an object that nothing needs.

@@ -102,8 +102,11 @@ fn write_health(text: &mut Exposition, image: &Image, status: &TieringStatus) {
         .value(status.blocked_partitions);
     text.counter("odradek_tiered_gaps_total", "Ranges of offsets that no replica could upload")
         .value(status.gaps_total);
-    text.counter("odradek_tiered_unreadable_objects_total", "Objects that were found to be missing or damaged")
-        .value(status.bucket.unreadable_total);
+    text.counter(
+        "odradek_tiered_unreadable_objects_total",
+        "Objects that were found to be missing, damaged or refused",
+    )
+    .value(status.bucket.unreadable_total);
     text.counter("odradek_tiered_early_deleted_bytes_total", "Uploaded bytes deleted early to free the volume")
         .value(status.early_deleted_bytes);
 }
@@ -130,6 +133,7 @@ fn write_bucket_manager(text: &mut Exposition, manager: &BucketManagerStatus) {
         .value(manager.delete_lag_bytes);
     let gauges = [
         ("snapshot_age_seconds", "Time since the last upload of the metadata", manager.snapshot_age_ms as f64 / 1000.0),
+        ("deletion_failed", "1 if the last round of deletions has failed", f64::from(manager.has_failed_deletion)),
         ("kept_objects", "Unused objects that may contain the only copy of records", manager.kept_objects as f64),
         ("unknown_prefixes", "Prefixes in the bucket that the metadata does not know", manager.unknown_prefixes as f64),
     ];

@@ -18,6 +18,8 @@ use super::snapshots::{Uploaded, list_and_check};
 use super::{BucketManager, ManagerError, Term};
 use crate::bucket::{ListedKey, RemoteError};
 
+/// What the status says that the controller cannot do.
+pub(super) const WORK: &str = "delete unneeded objects";
 const FULL_LISTING_INTERVAL: &str = "remote.log.full.listing.interval.ms";
 
 /// Takes the newest snapshot, waits until it is old enough, runs a round, and starts over.
@@ -29,7 +31,7 @@ pub(super) async fn run(manager: &BucketManager, term: Term, mut newest: watch::
         let age = Duration::from_millis(parts.clock.monotonic().millis_since(snapshot.at) as u64);
         tokio::time::sleep(parts.settings.time("remote.log.delete.delay.ms").saturating_sub(age)).await;
         let outcome = run_round(manager, term, &snapshot).await;
-        manager.record_outcome("delete unneeded objects", outcome);
+        manager.record_outcome(WORK, outcome);
         manager.refresh_status();
     }
 }
@@ -86,12 +88,24 @@ struct Round<'a> {
 impl Round<'_> {
     async fn scan_prefixes(&mut self, prefixes: &[String]) -> Result<(), ManagerError> {
         for prefix in prefixes {
-            let mut listing = Listing::new(&self.manager.parts, prefix);
-            while let Some(page) = listing.next_page().await? {
-                self.delete_expired(&page).await?;
-                if page.last().is_some_and(|last| self.evidence.ends_expired_objects(&parse_key(&last.key))) {
-                    break;
+            match self.scan_prefix(prefix).await {
+                // The store may refuse only this prefix. During an outage, the listing of the snapshots ends the round.
+                Err(ManagerError::Remote(error)) => {
+                    list_and_check(&self.manager.parts, None).await?;
+                    self.failure = Some(error);
                 }
+                outcome => outcome?,
+            }
+        }
+        Ok(())
+    }
+
+    async fn scan_prefix(&mut self, prefix: &str) -> Result<(), ManagerError> {
+        let mut listing = Listing::new(&self.manager.parts, prefix);
+        while let Some(page) = listing.next_page().await? {
+            self.delete_expired(&page).await?;
+            if page.last().is_some_and(|last| self.evidence.ends_expired_objects(&parse_key(&last.key))) {
+                break;
             }
         }
         Ok(())

@@ -7,12 +7,13 @@ use bytes::Bytes;
 use odradek_model::{LeaderEpoch, ObjectEntry, ObjectName, Offset, TieredState, TopicIdPartition};
 use odradek_tiering::Footer;
 use odradek_tiering::keys::object_key;
-use odradek_tiering::upload::{MissingRecords, ReplicaAnswer, Survey, UploadPlan, Verdict};
+use odradek_tiering::upload::{MissingRecords, ReplicaAnswer, Survey, UploadLane, UploadPlace, UploadPlan, Verdict};
 use tokio_util::sync::CancellationToken;
 
 use super::{Confirmation, Leadership, Scheduler};
+use crate::bucket::RemoteError;
 use crate::footer_cache::footer_bytes;
-use crate::uploads::{self, BuildError};
+use crate::uploads::{self, BuildError, PutResult, SentObject};
 
 pub(super) enum Outcome {
     /// The request with proposals has ended, with or without success.
@@ -59,13 +60,15 @@ pub(super) enum JobResult {
     Built {
         epoch: LeaderEpoch,
         plan: UploadPlan,
-        reserved_bytes: usize,
+        place: UploadPlace,
         object: Result<(Bytes, Arc<Footer>), BuildError>,
     },
     PutEnded {
-        name: ObjectName,
-        reserved_bytes: usize,
-        is_stored: bool,
+        entry: ObjectEntry,
+        object: Bytes,
+        place: UploadPlace,
+        /// `None` if the object is no longer needed.
+        result: Option<PutResult>,
     },
 }
 
@@ -126,10 +129,11 @@ impl Scheduler {
                 }
                 self.queues.confirmations.finish(key, confirmation.is_some(), now);
             }
-            JobResult::Built { epoch, plan, reserved_bytes, object } => {
-                self.release_upload(reserved_bytes);
+            JobResult::Built { epoch, plan, place, object } => {
+                let built_in = (place.lane, place.bytes);
+                self.places.release(place);
                 let is_accepted = match object {
-                    Ok((bytes, footer)) => self.start_put(key, &plan, bytes, footer, reserved_bytes),
+                    Ok((bytes, footer)) => self.start_put(key, &plan, bytes, footer, built_in),
                     Err(error) => {
                         self.note_failed_build(key, epoch, error);
                         false
@@ -137,22 +141,29 @@ impl Scheduler {
                 };
                 self.queues.builds.finish(key, is_accepted, now);
             }
-            JobResult::PutEnded { name, reserved_bytes, is_stored } => {
-                self.release_upload(reserved_bytes);
-                if is_stored {
-                    self.note_stored(key, &name);
+            JobResult::PutEnded { entry, object, place, result } => {
+                match result {
+                    Some(PutResult::Stored { is_quick }) => {
+                        if is_quick {
+                            self.places.note_quick_put(&place);
+                        }
+                        self.note_stored(key, &entry.name);
+                    }
+                    Some(PutResult::Failed { error, is_timeout }) => {
+                        if is_timeout {
+                            self.places.note_timeout(&place);
+                        }
+                        self.note_failed_put(key, SentObject::new(entry, &object), &error);
+                    }
+                    None => {}
                 }
+                self.places.release(place);
             }
         }
     }
 
     fn leadership(&mut self, key: TopicIdPartition, epoch: LeaderEpoch) -> Option<&mut Leadership> {
         self.tracked.get_mut(&key)?.leadership.as_deref_mut().filter(|known| known.leader.epoch() == epoch)
-    }
-
-    fn release_upload(&mut self, reserved_bytes: usize) {
-        self.uploads -= 1;
-        self.upload_bytes -= reserved_bytes;
     }
 
     fn report_gap(&self, key: TopicIdPartition, missing: MissingRecords) {
@@ -168,7 +179,10 @@ impl Scheduler {
     fn note_failed_build(&mut self, key: TopicIdPartition, epoch: LeaderEpoch, error: BuildError) {
         let Some(leadership) = self.leadership(key, epoch) else { return };
         match error {
-            BuildError::Transient(error) => tracing::debug!(?key, %error, "cannot build an object; retrying"),
+            BuildError::Transient(error) => {
+                tracing::debug!(?key, %error, "cannot build an object; retrying");
+                self.explain_failed_upload(key, &error);
+            }
             BuildError::PreviousLost(error) => {
                 tracing::warn!(%error, "cannot read back an uncommitted object; uploading its records again");
                 leadership.leader.drop_uploads();
@@ -186,9 +200,9 @@ impl Scheduler {
         plan: &UploadPlan,
         object: Bytes,
         footer: Arc<Footer>,
-        build_bytes: usize,
+        (lane, build_bytes): (UploadLane, usize),
     ) -> bool {
-        let (now, name) = (self.now(), footer.entry.name);
+        let (now, entry, name) = (self.now(), footer.entry, footer.entry.name);
         // The buffer keeps the capacity with which the build began.
         let reserved_bytes =
             object.len().max(build_bytes.min(self.rules.object_bytes as usize)) + footer_bytes(&footer);
@@ -200,17 +214,16 @@ impl Scheduler {
         }
         let unneeded = CancellationToken::new();
         leadership.puts.push((footer, unneeded.clone().drop_guard()));
-        self.uploads += 1;
-        self.upload_bytes += reserved_bytes;
+        let place = self.places.take(lane, reserved_bytes);
         self.throttle.record(object.len(), now);
         let (context, object_key) = (Arc::clone(&self.context), object_key(key, &name));
         self.start(async move {
-            let is_stored = tokio::select! {
+            let result = tokio::select! {
                 biased;
-                () = unneeded.cancelled() => false,
-                () = uploads::store(&context, &object_key, object) => true,
+                () = unneeded.cancelled() => None,
+                result = uploads::store(&context, &object_key, &object) => Some(result),
             };
-            Outcome::of(key, JobResult::PutEnded { name, reserved_bytes, is_stored })
+            Outcome::of(key, JobResult::PutEnded { entry, object, place, result })
         });
         true
     }
@@ -224,5 +237,20 @@ impl Scheduler {
         if is_last {
             self.footers.insert(key, footer);
         }
+        self.failed_uploads.note_stored(key, name);
+    }
+
+    /// Drops the object and those that continue it. The visit that follows cancels their PUTs.
+    fn note_failed_put(&mut self, key: TopicIdPartition, object: SentObject, error: &RemoteError) {
+        let (now, name) = (self.now(), object.entry.name);
+        let Some(Leadership { leader, .. }) = self.leadership(key, name.leader_epoch) else { return };
+        if !leader.uncommitted().any(|uncommitted| *uncommitted == name) {
+            return;
+        }
+        leader.drop_uploads_from(&name);
+        if self.failed_uploads.insert(key, object, now) {
+            tracing::warn!(%error, "upload failed; the records stay on the volume until a retry succeeds");
+        }
+        self.explain_failed_upload(key, error);
     }
 }

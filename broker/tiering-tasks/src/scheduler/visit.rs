@@ -7,7 +7,7 @@ use odradek_metadata::TieredProposal;
 use odradek_model::{MonotonicTime, Offset, TieredPhase, Timestamp, TopicIdPartition, TopicSettings};
 use odradek_platform::threads::finished;
 use odradek_replication_tasks::events::{self, ReplicaEvent};
-use odradek_replication_tasks::{Replica, TieredFacts};
+use odradek_replication_tasks::{Replica, ReplicaTask, Replicas, TieredFacts};
 use odradek_tiering::bucket_manager::FlushStage;
 use odradek_tiering::retention::{local_expiry, needs_early_roll, segments_from};
 use odradek_tiering::upload::{LeaderFacts, LeaderSteps, TieredLeader, UploadKind, UploadPlan};
@@ -48,14 +48,17 @@ impl Scheduler {
         let steps = self.lead(&visit, &mut tracked);
         self.start_searches(&visit, &steps);
         self.continue_switch(&visit, &steps);
-        if let Some(plan) = self.queues.builds.admit(key, steps.upload, visit.now) {
+        let upload = self.upload_after_failure(key, tracked.leadership.as_deref(), &steps, visit.now);
+        if let Some(plan) = self.queues.builds.admit(key, upload, visit.now) {
             self.start_build(&visit, tracked.leadership.as_ref().expect("only a leader plans an upload"), plan);
         }
         self.publish(&visit, &tracked, &steps);
+        self.watch_upload(key, tracked.leadership.as_deref(), visit.facts.state.version);
 
         let to_monotonic =
             |due_ms: Timestamp| MonotonicTime(visit.now.0.saturating_add(due_ms.saturating_sub(visit.now_ms)));
         let retries = self.queues.all().into_iter().filter_map(|queue| queue.retry_at(key, visit.now));
+        let retries = retries.chain(self.failed_uploads.retry_at(key, visit.now));
         tracked.due_at = local_due_ms.into_iter().chain(steps.next_visit_ms).map(to_monotonic).chain(retries).min();
         tracked.seen = (visit.facts.state.version, visit.facts.leader_epoch);
         tracked.has_backlog = visit.facts.log_end > visit.facts.state.tiered_end();
@@ -81,6 +84,8 @@ impl Scheduler {
         }
         self.footers.remove(key);
         self.proposals.remove(&key);
+        self.failed_uploads.remove(key);
+        self.finish_tasks(key);
         let mut report = self.context.report.lock();
         report.backlogs.remove(&key);
         report.blocked.remove(&key);
@@ -116,14 +121,15 @@ impl Scheduler {
         let expiry = local_expiry(segments, limit, &visit.settings, now_ms);
         let regular = expiry.end.max(log_start).min(limit);
         let start = self.early_starts.get(&key).map_or(regular, |early| (*early).clamp(regular, limit));
+        self.watch_local_deletion(key, local_start, start);
         let start = self.confirm_objects(key, facts, segments, start, tracked, visit.now);
         let rolls = self.rules.is_volume_filling && needs_early_roll(segments, limit, self.rules.object_bytes);
         let wanted = (start > local_start || rolls).then_some(start);
         if let Some(start) = self.queues.deletions.admit(key, wanted, visit.now) {
             let early = segments_from(segments, regular).iter().take_while(|segment| segment.end <= start);
             let early_bytes: u64 = early.map(|segment| segment.bytes).sum();
-            let replica = Arc::clone(&visit.replica);
-            let deletion = self.context.run_blocking(move || delete_below(&replica, start, rolls, now_ms));
+            let (replicas, replica) = (Arc::clone(&self.context.replicas), Arc::clone(&visit.replica));
+            let deletion = self.context.run_blocking(move || delete_below(&replicas, &replica, start, rolls, now_ms));
             self.start(async move {
                 let is_deleted = finished(deletion).await;
                 Outcome::of(key, JobResult::Deleted { is_deleted, early_bytes })
@@ -234,14 +240,14 @@ impl Scheduler {
             leader_epoch: epoch,
             plan,
             previous: known.find(|footer| Some(footer.entry) == plan.position.previous).cloned(),
+            failed: self.failed_uploads.object(key),
             max_bytes,
             expected_bytes: available.min(max_bytes),
         };
-        self.uploads += 1;
-        self.upload_bytes += reserved_bytes;
+        let place = self.places.take(self.failed_uploads.lane_of(key.topic), reserved_bytes);
         self.start(async move {
             let object = Box::pin(build.run()).await.map(|(bytes, footer)| (bytes, Arc::new(footer)));
-            Outcome::of(key, JobResult::Built { epoch, plan, reserved_bytes, object })
+            Outcome::of(key, JobResult::Built { epoch, plan, place, object })
         });
     }
 
@@ -305,13 +311,14 @@ impl Scheduler {
 }
 
 /// Returns whether the local start has reached `start`, and the only segment is sealed if `rolls` asks for that. Blocks.
-fn delete_below(replica: &Arc<Replica>, start: Offset, rolls: bool, now_ms: Timestamp) -> bool {
+fn delete_below(replicas: &Replicas, replica: &Arc<Replica>, start: Offset, rolls: bool, now_ms: Timestamp) -> bool {
     let deleted = replica.delete_local_below(start, now_ms);
     if let Err(error) = deleted.and_then(|()| if rolls { replica.seal_uploaded(now_ms) } else { Ok(()) }) {
         tracing::warn!(
             topic = %replica.topic, partition = replica.index, %error,
             "cannot delete local segments; retrying later"
         );
+        replicas.explain_stall(replica.key(), ReplicaTask::LocalDeletion, &error);
         return false;
     }
     replica

@@ -158,6 +158,7 @@ impl TieredLeader {
         if !is_due {
             return;
         }
+        steps.is_overdue = true;
         if let Some(damage) = facts.damage.iter().find(|damage| damage.contains(&base)) {
             let reason = MissingReason::Damaged(damage.end);
             steps.missing = Some(MissingRecords { generation: facts.state.generation, offset: base, reason });

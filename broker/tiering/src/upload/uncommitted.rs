@@ -42,6 +42,12 @@ impl Uncommitted {
         }
     }
 
+    pub(super) fn drop_from(&mut self, name: &ObjectName) {
+        if let Some(index) = self.0.iter().rposition(|upload| upload.entry.name == *name) {
+            self.0.truncate(index);
+        }
+    }
+
     /// Allows a backup to end with any of the present objects that reach `end`. Later compaction cannot change what they contain,
     /// so the permission is permanent.
     pub(super) fn allow_backup_ends_from(&mut self, end: Offset) {

@@ -21,7 +21,7 @@ use odradek_transactions::PlantedBug as TransactionBug;
 
 pub use self::backup::BackupProfile;
 pub use self::queue::QueueProfile;
-pub use self::tiered::{LocalRetention, TieredProfile, TieredWorkload};
+pub use self::tiered::{LocalRetention, PartialFault, TieredProfile, TieredWorkload};
 use crate::Random;
 use crate::groups::{Application, Profile as GroupProfile};
 

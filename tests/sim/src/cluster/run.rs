@@ -94,6 +94,7 @@ impl World {
         if self.profile.queue.is_some() {
             self.drain_queue(self.may_have_open_transactions());
         }
+        self.run_lasting_fault();
         self.finish_tiering();
         self.count_exemptions();
         self.restore_and_adopt();
@@ -241,14 +242,17 @@ impl World {
         for (name, _, settings) in &mut plan.topics {
             match name.as_str() {
                 TieredProfile::TOPIC => settings.extend(tiered.initial_settings(self.profile.retention)),
+                TieredProfile::OTHER_TOPIC if tiered.lasting_fault.is_some() => {
+                    settings.extend(tiered.topic_settings(true));
+                }
                 TRANSACTIONAL | queue::JOBS if tiered.starts_tiered => settings.extend(tiered.topic_settings(true)),
                 _ => {}
             }
         }
         let temporary_settings =
             if has_backup && !tiered.starts_tiered { Vec::new() } else { tiered.topic_settings(true) };
-        // The slow consumer needs two partitions with the same leader.
-        let partitions = if tiered.has_slow_consumer { 4 } else { 1 };
+        // The slow consumer needs two partitions with the same leader, and a lasting fault needs two such topics.
+        let partitions = if tiered.has_slow_consumer { 4 } else { 1 + i32::from(tiered.lasting_fault.is_some()) };
         Plan { temporary_settings, partitions, ..plan }
     }
 

@@ -1,14 +1,20 @@
 // SPDX-License-Identifier: Apache-2.0
 //! Connects a simulated broker to the bucket, and shows each of its requests to the checkers and to the trace.
 
+mod limits;
+
 use std::fmt;
 use std::ops::Range;
+use std::sync::Arc;
 
 use bytes::Bytes;
 use odradek_model::{ObjectName, TopicIdPartition};
 use odradek_objects::{MemoryStore, ObjectInfo, ObjectStore, Operation, Page, StoreErrorKind, StoreFuture, StoreUrl};
 use odradek_platform::simulation;
 use odradek_tiering::keys::{ParsedKey, parse_key};
+
+use self::limits::{Limits, transfer};
+pub(super) use self::limits::{Link, REFUSAL_MESSAGE, Refusal};
 
 /// A step of a request. A write or a deletion may take effect at any time after it was sent.
 #[derive(Debug)]
@@ -72,16 +78,45 @@ pub(super) fn describe_key(key: &str) -> String {
 pub(super) struct StoreClient {
     pub(super) reads: MemoryStore,
     pub(super) others: MemoryStore,
+    pub(super) limits: Arc<Limits>,
 }
 
 impl StoreClient {
     pub(super) fn new(bucket: &MemoryStore) -> Self {
-        Self { reads: bucket.client(), others: bucket.client() }
+        Self { reads: bucket.client(), others: bucket.client(), limits: Arc::default() }
     }
 
     pub(super) fn set_outage(&self, outage: Option<StoreErrorKind>) {
         self.reads.set_client_outage(outage);
         self.others.set_client_outage(outage);
+    }
+
+    /// Makes the link fast, and ends the refusal.
+    pub(super) fn lift_limits(&self) {
+        self.limits.uplink.lock().bytes_per_second = None;
+        self.limits.downlink.lock().bytes_per_second = None;
+        *self.limits.refusal.lock() = None;
+    }
+
+    fn unless_refused<'a, T: Send + 'a>(
+        &'a self,
+        operation: Operation,
+        key: &'a str,
+        request: StoreFuture<'a, T>,
+    ) -> StoreFuture<'a, T> {
+        Box::pin(async move {
+            self.limits.admit(operation, key, 0).await?;
+            request.await
+        })
+    }
+
+    fn download<'a>(&'a self, key: &'a str, request: StoreFuture<'a, Bytes>) -> StoreFuture<'a, Bytes> {
+        let limited = async move {
+            let content = self.unless_refused(Operation::Get, key, request).await?;
+            transfer(&self.limits.downlink, content.len()).await;
+            Ok(content)
+        };
+        observed(None, Operation::Get, key, Box::pin(limited))
     }
 }
 
@@ -108,17 +143,25 @@ fn observed<'a, T: Send + 'a>(
 
 impl ObjectStore for StoreClient {
     fn put<'a>(&'a self, key: &'a str, chunks: Vec<Bytes>) -> StoreFuture<'a, ()> {
-        let content: Vec<u8> = chunks.concat();
-        let sent = StoreEvent::PutSent(key.to_owned(), content.into());
-        observed(Some(sent), Operation::Put, key, self.others.put(key, chunks))
+        let content = Bytes::from(chunks.concat());
+        let sent = StoreEvent::PutSent(key.to_owned(), content.clone());
+        let limited = async move {
+            // The checkers count the delay of a late write from the end of its transfer.
+            if transfer(&self.limits.uplink, content.len()).await {
+                report(StoreEvent::PutSent(key.to_owned(), content.clone()));
+            }
+            self.limits.admit(Operation::Put, key, content.len()).await?;
+            self.others.put(key, chunks).await
+        };
+        observed(Some(sent), Operation::Put, key, Box::pin(limited))
     }
 
     fn get_range<'a>(&'a self, key: &'a str, range: Range<u64>) -> StoreFuture<'a, Bytes> {
-        observed(None, Operation::Get, key, self.reads.get_range(key, range))
+        self.download(key, self.reads.get_range(key, range))
     }
 
     fn get<'a>(&'a self, key: &'a str, max_bytes: usize) -> StoreFuture<'a, Bytes> {
-        observed(None, Operation::Get, key, self.reads.get(key, max_bytes))
+        self.download(key, self.reads.get(key, max_bytes))
     }
 
     fn list<'a>(
@@ -127,7 +170,8 @@ impl ObjectStore for StoreClient {
         start_after: Option<&'a str>,
         max_items: usize,
     ) -> StoreFuture<'a, Page<ObjectInfo>> {
-        observed(None, Operation::List, prefix, self.others.list(prefix, start_after, max_items))
+        let request = self.others.list(prefix, start_after, max_items);
+        observed(None, Operation::List, prefix, self.unless_refused(Operation::List, prefix, request))
     }
 
     fn list_prefixes<'a>(
@@ -141,11 +185,26 @@ impl ObjectStore for StoreClient {
 
     fn delete<'a>(&'a self, keys: &'a [String]) -> StoreFuture<'a, ()> {
         let (sent, first) = (StoreEvent::DeleteSent(keys.to_vec()), keys.first().map_or("", String::as_str));
-        observed(Some(sent), Operation::Delete, first, self.others.delete(keys))
+        // Like S3, the store deletes the keys that it does not refuse.
+        let limited = async move {
+            let (refused, allowed): (Vec<String>, Vec<String>) =
+                keys.iter().cloned().partition(|key| self.limits.refuses(Operation::Delete, key, 0));
+            self.others.delete(&allowed).await?;
+            match refused.first() {
+                Some(key) => self.limits.admit(Operation::Delete, key, 0).await,
+                None => Ok(()),
+            }
+        };
+        observed(Some(sent), Operation::Delete, first, Box::pin(limited))
     }
 
     fn copy<'a>(&'a self, source: &'a StoreUrl, from: &'a str, to: &'a str) -> StoreFuture<'a, ()> {
         let sent = self.others.object(from).map(|content| StoreEvent::PutSent(to.to_owned(), content));
-        observed(sent, Operation::Copy, to, self.others.copy(source, from, to))
+        observed(
+            sent,
+            Operation::Copy,
+            to,
+            self.unless_refused(Operation::Copy, to, self.others.copy(source, from, to)),
+        )
     }
 }

@@ -9,15 +9,15 @@ use odradek_sim::Happening;
 use odradek_sim::ViolationKind::{
     AdoptionIncomplete, DeletedBeforeUpload, FalseOutOfRange, FormerLeaderCommitted, HeadBelowRemovalOffset, JobLost,
     LeaderBelowTieredEnd, LiveObjectDeleted, LiveObjectMissing, LogStartRoseWithoutReason, ObjectDeletedEarly,
-    ProducerStateLost, SlowConsumerStarved, SnapshotIncomplete, SwitchDeletedLocalRecords, TieredOutcomeDiffers,
-    TieredRecordsDiffer, TieredStateWentBack, TieredTransactionOpen, UnprovenOrphanDeleted, UploadedRecordUnreadable,
-    UploadsStuck, WrongQueueCounts,
+    ProducerStateLost, SilentStall, SlowConsumerStarved, SnapshotIncomplete, StoreLinkWasted,
+    SwitchDeletedLocalRecords, TieredOutcomeDiffers, TieredRecordsDiffer, TieredStateWentBack, TieredTransactionOpen,
+    UnprovenOrphanDeleted, UploadedRecordUnreadable, UploadsStuck, WrongQueueCounts,
 };
 use odradek_sim::cluster::Emphasis::{Calm, Churn, Elections};
 use odradek_sim::cluster::Planted::{Controller, Partition, Server, Tiering};
 use odradek_sim::cluster::TieredWorkload::{Compacted, Queue, Records, Switches, Transactions};
 use odradek_sim::cluster::{
-    Emphasis, LocalRetention, Planted, Profile, QueueProfile, TieredProfile, TieredWorkload, run,
+    Emphasis, LocalRetention, PartialFault, Planted, Profile, QueueProfile, TieredProfile, TieredWorkload, run,
 };
 use odradek_tiering::PlantedBug as TieringBug;
 
@@ -28,7 +28,8 @@ const SEEDS_VARIABLE: &str = "ODRADEK_TIERED_SEEDS";
 const SEEDS: u64 = 14;
 
 /// Each exemption, the check that it replaces, and its highest share of both in per cent.
-const EXEMPTIONS: [(Happening, Happening, u64); 6] = [
+const EXEMPTIONS: [(Happening, Happening, u64); 7] = [
+    (Happening::LastingFaultExcused, Happening::LastingFaultChecked, 20),
     (Happening::AdoptionExcused, Happening::ChainAdopted, 5),
     (Happening::OrphanKept, Happening::LiveObjectAtEnd, 10),
     (Happening::LateObjectKept, Happening::ObjectOfDeletedTopicRemoved, 20),
@@ -72,6 +73,13 @@ fn replicas_that_begin_later_than_others_copy_their_records_when_tiered_storage_
     check_all(("ODRADEK_SWITCH_SEEDS", 3), with_switches, run, &[&expected]);
 }
 
+#[test]
+fn a_lasting_partial_fault_of_the_store_stops_no_other_work_and_is_reported() {
+    let expected = [Happening::LastingFaultChecked, Happening::RefusalReported, Happening::SlowUplinkUsed];
+    let profile_of = |seed| with_lasting_fault(seed, PartialFault::ALL[seed as usize % PartialFault::ALL.len()]);
+    check_all(("ODRADEK_LASTING_FAULT_SEEDS", PartialFault::ALL.len() as u64), profile_of, run, &[&expected]);
+}
+
 /// A history in which only the network and the store fail, and nothing deletes records. `adjust` adds what a bug needs.
 fn quiet(
     seed: u64,
@@ -107,6 +115,24 @@ fn with_slow_consumer(seed: u64) -> Profile {
     let adjust =
         |tiered| TieredProfile { has_slow_consumer: true, local_retention: LocalRetention::Bytes(1), ..tiered };
     quiet(seed, Records, Calm, adjust)
+}
+
+/// Small objects soon make a backlog, and take all places for uploads.
+fn with_lasting_fault(seed: u64, fault: PartialFault) -> Profile {
+    let adjust = |tiered| TieredProfile { object_bytes: 500, local_retention: LocalRetention::Bytes(1), ..tiered };
+    Profile { faults_ms: 3_000, ..quiet(seed, Records, Calm, adjust) }.with_lasting_fault(fault)
+}
+
+fn with_slow_uplink(seed: u64) -> Profile {
+    with_lasting_fault(seed, PartialFault::SlowUplink)
+}
+
+fn with_denied_topic(seed: u64) -> Profile {
+    with_lasting_fault(seed, PartialFault::DeniedTopic)
+}
+
+fn with_archived_object(seed: u64) -> Profile {
+    with_lasting_fault(seed, PartialFault::ArchivedObject)
 }
 
 fn with_retention(seed: u64) -> Profile {
@@ -189,6 +215,10 @@ const SEARCHES: &[Search] = &[
     (Tiering(TieringBug::UploadAboveStableOffset), with_small_objects, &[TieredTransactionOpen, TieredOutcomeDiffers]),
     (Tiering(TieringBug::AbortedMissingFromFooter), with_small_objects, &[TieredOutcomeDiffers]),
     (Tiering(TieringBug::ProposalNotRepeated), with_lost_proposals, &[UploadsStuck]),
+    (Tiering(TieringBug::TimeoutIgnoresProgress), with_slow_uplink, &[StoreLinkWasted]),
+    // Such an upload is not reported either.
+    (Tiering(TieringBug::FailingUploadKeepsPlace), with_denied_topic, &[UploadsStuck, SilentStall]),
+    (Tiering(TieringBug::FailingReadUnreported), with_archived_object, &[SilentStall]),
     (Tiering(TieringBug::ChainContinuedBelowRemovalOffset), with_compaction, &[HeadBelowRemovalOffset]),
     (Tiering(TieringBug::SwitchIgnoresFollowers), with_switches, &[SwitchDeletedLocalRecords]),
     (Tiering(TieringBug::DisabledBeforeBackfill), with_switches, &[LogStartRoseWithoutReason]),

@@ -11,7 +11,7 @@ use super::Fault;
 use crate::Happening;
 use crate::cluster::message::Request;
 use crate::cluster::process::Input;
-use crate::cluster::profile::{TieredProfile, TieredWorkload};
+use crate::cluster::profile::{PartialFault, TieredProfile, TieredWorkload};
 use crate::cluster::store::describe_key;
 use crate::cluster::workload::TRANSACTIONAL;
 use crate::cluster::workload::queue::JOBS;
@@ -70,6 +70,11 @@ impl World {
         if self.profile.tiered.is_some_and(|tiered| tiered.damages_objects) && self.sim.random.per_mille(600) {
             return self.damage_object();
         }
+        if self.sim.random.per_mille(300) {
+            let fault = self.sim.random.pick(&PartialFault::ALL);
+            self.begin_partial_fault(fault);
+            return;
+        }
         self.sim.tally.note(Happening::StoreOutage);
         let kind =
             self.sim.random.pick(&[StoreErrorKind::Unavailable, StoreErrorKind::Denied, StoreErrorKind::InvalidConfig]);
@@ -121,11 +126,12 @@ impl World {
         self.tiered.damaged_object = Some((key.to_owned(), content.clone()));
     }
 
-    pub(super) fn repair_store(&mut self) {
+    pub(in crate::cluster) fn repair_store(&mut self) {
         self.sim.trace(|| "store: the outage ends".to_owned());
         self.tiered.bucket.set_outage(None);
         for machine in &self.machines {
             machine.store.set_outage(None);
+            machine.store.lift_limits();
         }
         if let Some((key, content)) = self.tiered.damaged_object.take() {
             self.tiered.bucket.insert(&key, content);

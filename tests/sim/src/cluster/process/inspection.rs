@@ -16,7 +16,7 @@ use odradek_replication::jobs::CompactionProgress;
 use odradek_replication_tasks::events::ReplicaEvent;
 use odradek_replication_tasks::{Stall, TieredFacts};
 use odradek_share_state::{ShareKey, Writer};
-use odradek_tiering_tasks::BackupStatus;
+use odradek_tiering_tasks::Tiering;
 
 use super::{Node, Output, Process};
 use crate::cluster::message::FetchedPartitions;
@@ -180,8 +180,8 @@ impl Process {
         self.broker.replicas.replica(key)?.tiered_facts()
     }
 
-    pub(in crate::cluster) fn backup_status(&self) -> Option<BackupStatus> {
-        self.broker.tiering.as_ref()?.backup_status()
+    pub(in crate::cluster) fn tiering(&self) -> Option<&Tiering> {
+        self.broker.tiering.as_deref()
     }
 
     /// The producers for which a replica has state. `None` while a job has its log.

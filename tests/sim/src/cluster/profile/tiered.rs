@@ -35,6 +35,38 @@ pub enum LocalRetention {
     Millis(u64),
 }
 
+/// A fault of the store that does not affect the probe.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum PartialFault {
+    /// The uploads of each broker share a link on which a full object takes longer than the timeout of a request.
+    SlowUplink,
+    /// The reads of each broker share such a link.
+    SlowDownlink,
+    /// The store rejects uploads above some size.
+    LargeUploads,
+    /// The store denies all requests for the objects of one topic.
+    DeniedTopic,
+    /// The store does not respond to those requests.
+    HangingTopic,
+    /// The store denies the reads of one object.
+    ArchivedObject,
+    DeniedSnapshots,
+    DeniedDeletions,
+}
+
+impl PartialFault {
+    pub const ALL: [Self; 8] = [
+        Self::SlowUplink,
+        Self::SlowDownlink,
+        Self::LargeUploads,
+        Self::DeniedTopic,
+        Self::HangingTopic,
+        Self::ArchivedObject,
+        Self::DeniedSnapshots,
+        Self::DeniedDeletions,
+    ];
+}
+
 /// The settings of tiered storage, and its faults. Chances are per mille.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[expect(clippy::struct_excessive_bools, reason = "independent settings")]
@@ -71,6 +103,8 @@ pub struct TieredProfile {
     pub diverges: bool,
     /// Whether topics have four partitions, and the run ends with a consumer that pauses for long between its requests.
     pub has_slow_consumer: bool,
+    /// A fault that begins once the cluster has recovered, and lasts until the brokers must have coped with it or reported it.
+    pub lasting_fault: Option<PartialFault>,
     /// If set, all volumes are copied this long after the faults begin. The run ends with their restore and an adoption.
     pub copies_volumes_after_ms: Option<u64>,
 }
@@ -78,6 +112,8 @@ pub struct TieredProfile {
 impl TieredProfile {
     /// The topic of the workloads without transactions or a queue.
     pub(in crate::cluster) const TOPIC: &str = "topic-0";
+    /// A second tiered topic in the runs with a lasting fault.
+    pub(in crate::cluster) const OTHER_TOPIC: &str = "topic-1";
     pub(in crate::cluster) const ENABLE: &str = "remote.storage.enable";
     pub(in crate::cluster) const COPY_DISABLE: &str = "remote.log.copy.disable";
     pub(in crate::cluster) const RETENTION_TIME: &str = "retention.ms";
@@ -190,6 +226,7 @@ impl TieredProfile {
             loses_all_power: random.per_mille(if workload == Queue { 100 } else { 250 }),
             diverges: workload == Records && random.per_mille(300),
             has_slow_consumer: false,
+            lasting_fault: None,
             copies_volumes_after_ms: None,
         }
     }
@@ -214,7 +251,19 @@ impl Profile {
         // These numbers have their own sequence, so that the history before the restore does not depend on them.
         let mut random = Random::new(seed ^ 0xad09);
         let copies_volumes_after_ms = random.per_mille(125).then(|| random.between(200, profile.faults_ms));
-        Self { tiered: profile.tiered.map(|tiered| TieredProfile { copies_volumes_after_ms, ..tiered }), ..profile }
+        let tiered = profile.tiered.map(|tiered| TieredProfile { copies_volumes_after_ms, ..tiered });
+        let profile = Self { tiered, ..profile };
+        if tiered.is_some_and(|tiered| tiered.workload == Records && !tiered.diverges) && random.per_mille(400) {
+            return profile.with_lasting_fault(random.pick(&PartialFault::ALL));
+        }
+        profile
+    }
+
+    /// Adds a lasting fault and a second topic to a profile with plain records. Retention would hide a partition that is stuck.
+    #[must_use]
+    pub fn with_lasting_fault(self, fault: PartialFault) -> Self {
+        let tiered = self.tiered.map(|tiered| TieredProfile { lasting_fault: Some(fault), ..tiered });
+        Self { tiered, topics: 2, retention: false, ..self }
     }
 
     /// The profile of a seed with that workload and emphasis.

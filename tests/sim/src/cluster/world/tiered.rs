@@ -8,6 +8,7 @@
 mod adoption;
 mod ending;
 mod fetches;
+mod lasting_fault;
 mod logs;
 mod slow_consumer;
 mod switches;

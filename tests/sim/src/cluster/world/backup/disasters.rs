@@ -54,7 +54,7 @@ impl World {
     }
 
     fn describe_backup_status(&self) -> String {
-        format!("{:?}", self.controller().and_then(|id| self.machines[id].process.as_ref()?.backup_status()))
+        format!("{:?}", self.controller().and_then(|id| self.machines[id].process.as_ref()?.tiering()?.backup_status()))
     }
 
     /// Waits until the backup contains everything that has happened so far.

@@ -41,6 +41,7 @@ impl World {
         self.run_until_passed(|world, tally| {
             world.check_readers(first_reader)?;
             world.check_uploads(&tiered)?;
+            world.check_stalls_ended()?;
             if world.tiered.bucket.has_pending_changes() {
                 return Err(Violation::new(ViolationKind::Livelock, "the bucket changes all the time".to_owned()));
             }
