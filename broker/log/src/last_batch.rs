@@ -1,13 +1,23 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Finds the last batch of a log that is not open, without recovering or changing it.
+//! Finds the first offset and the last batch of a log that is not open, without recovering or changing it.
 
 use crate::damage::has_corrupt_length;
 use crate::file_names::FileKind;
 use crate::planted::Planted;
 use crate::scan::{BatchScanner, ScanError};
 use odradek_disk::{Disk, DiskError, OpenMode};
+use odradek_model::Offset;
 use odradek_records::{BatchError, BatchHeader};
 use std::path::Path;
+
+/// The base offset of the first segment of the log in `dir`, if it has one.
+///
+/// # Errors
+/// Fails if the directory cannot be listed.
+pub fn read_first_offset(disk: &dyn Disk, dir: &Path) -> Result<Option<Offset>, DiskError> {
+    let files = disk.list(dir)?.into_iter().filter_map(|file| FileKind::parse(&file.name));
+    Ok(files.filter(|(kind, _)| *kind == FileKind::Log).map(|(_, base_offset)| base_offset).min())
+}
 
 /// The header of the last complete batch of the log in `dir`. `None` if there is no such batch, or if damage hides where the log
 /// ends. Usually reads the headers of one segment.

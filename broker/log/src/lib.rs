@@ -104,7 +104,7 @@ pub use disk_access::DiskAccess;
 pub use epochs::{EpochEntry, LeaderEpochs, read_latest_leader_epoch, read_leader_epoch_at};
 pub use error::{AppendError, FlushError, LogError, ReadError};
 pub use flush::{CompletedFlush, FlushHandle};
-pub use last_batch::read_last_batch;
+pub use last_batch::{read_first_offset, read_last_batch};
 pub use log::{
     AppendResults, DeletedFiles, DeletedSegments, DeletionStep, LocalDeletion, Log, LogAppendInfo, LogOptions, LogState,
 };
@@ -122,6 +122,7 @@ pub use small_segments::SmallSegments;
 pub use start_space::{DELETED_SUFFIX, prepare_space_for_start};
 pub use tiered_reads::SegmentSpan;
 pub use time_search::TimestampAndOffset;
+pub use unreadable_objects::read_unreadable_objects_end;
 pub use verification::{SegmentVerification, VerificationStep, VerifiedSegment};
 pub use volume::LogVolume;
 pub use volume_reserve::VolumeReserve;

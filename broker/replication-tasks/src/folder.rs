@@ -103,7 +103,7 @@ pub struct ReplicaFolder {
     /// See [`Self::set_aside`].
     set_aside: Mutex<Arc<[SetAsideDirectory]>>,
     /// See [`Self::take_moved`].
-    moved: Mutex<Vec<String>>,
+    moved: Mutex<Vec<(String, Option<LeaderEpoch>)>>,
     planted: Planted,
 }
 

@@ -39,7 +39,7 @@ pub use metadata_cache::{APPLY_TIMEOUT, MetadataCache};
 pub use odradek_replication::jobs::{DamageReport, DamagedReplica};
 pub use odradek_replication::{RepairState, ReplicaTask, Stall};
 pub use repair::ReplaceLog;
-pub use repair_source::RepairSource;
+pub use repair_source::{LocalLog, RepairSource, SecureError, SecureRequest};
 pub use replica::{
     AppendFailure, ConsumerView, DeferredWrite, PendingAppend, PendingDeletion, PendingVerification, ProducerHold,
     Replica, ReplicaContext, ReplicaParts, ReplicaStatus, ReplicaWatch, Replicator, RequestWait, StartedResponse,

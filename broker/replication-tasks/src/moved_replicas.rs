@@ -6,13 +6,15 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use odradek_log::LeaderEpochs;
+use odradek_metadata::Image;
 use odradek_model::BrokerId;
 use odradek_platform::threads::on_blocking_thread;
 use odradek_wire::private::ReadReplicaRequest;
 use tokio::time::Instant;
 
 use crate::folder::{MovedReplica, MovedStep};
-use crate::repair_source::UploadedBatches;
+use crate::repair_source::{LocalLog, SecureError, SecureRequest};
 use crate::replicas::Replicas;
 use crate::replication::Replication;
 
@@ -27,13 +29,13 @@ const MAX_PAUSE: Duration = Duration::from_mins(10);
 const ROUND_OF_WARNING: u32 = 6;
 
 /// Runs until it is dropped.
-pub(crate) async fn run(replicas: Arc<Replicas>, replication: Arc<Replication>, uploaded: Arc<UploadedBatches>) {
+pub(crate) async fn run(replicas: Arc<Replicas>, replication: Arc<Replication>) {
     let mut pending = Vec::new();
     let (mut round, mut pause, mut due) = (0, FIRST_PAUSE, Instant::now());
     loop {
-        for name in replicas.folder.take_moved() {
+        for (name, proven_in) in replicas.folder.take_moved() {
             let folder = Arc::clone(&replicas.folder);
-            match on_blocking_thread(move || folder.read_moved_replica(&name)).await {
+            match on_blocking_thread(move || folder.read_moved_replica(&name, proven_in)).await {
                 Ok(moved) => pending.extend(moved),
                 Err(error) => {
                     tracing::warn!(%error, "cannot read the directory of a moved replica; the next start retries");
@@ -47,8 +49,11 @@ pub(crate) async fn run(replicas: Arc<Replicas>, replication: Arc<Replication>, 
         }
         let (mut silent, mut has_store_failed) = (BTreeSet::new(), false);
         for moved in std::mem::take(&mut pending) {
-            let is_covered = is_dispensable(&moved, &replicas, &replication, &mut silent).await
-                || is_uploaded(&moved, &replicas, &uploaded, &mut has_store_failed).await;
+            // Securing comes first, since the proof from the bucket may need the records that it uploads.
+            let image = replicas.image();
+            let is_covered = Box::pin(is_secured(&moved, &image, &replicas, &mut has_store_failed)).await
+                && (is_dispensable(&moved, &image, &replicas, &replication, &mut silent).await
+                    || is_uploaded(&moved, &replicas, &mut has_store_failed).await);
             if !(is_covered && delete(&moved, &replicas).await) {
                 pending.push(moved);
             }
@@ -56,8 +61,8 @@ pub(crate) async fn run(replicas: Arc<Replicas>, replication: Arc<Replication>, 
         for moved in pending.iter().filter(|_| round == ROUND_OF_WARNING) {
             tracing::warn!(
                 directory = moved.name,
-                "keeping the directory of a replica that has moved away, because the partition's leader has not shown that it has \
-                 these records"
+                "keeping the directory of a replica that has moved away, because the partition's leader or the bucket has not \
+                 shown that it has these records"
             );
         }
         due = Instant::now() + pause;
@@ -65,15 +70,44 @@ pub(crate) async fn run(replicas: Arc<Replicas>, replication: Arc<Replication>, 
     }
 }
 
+/// Whether the bucket contains all uploaded records of the directory. The log is opened only if some have to be uploaded again.
+async fn is_secured(moved: &MovedReplica, image: &Image, replicas: &Replicas, has_store_failed: &mut bool) -> bool {
+    let Some(request) = moved.secure_request(image) else { return true };
+    if *has_store_failed {
+        return false;
+    }
+    let mut result = replicas.uploaded.secure(request.clone()).await;
+    if matches!(result, Err(SecureError::LastCopy(_))) {
+        let (folder, opened, now_ms) = (Arc::clone(&replicas.folder), moved.clone(), replicas.clock.now_ms());
+        let log = match on_blocking_thread(move || folder.open_moved_log(&opened, now_ms).map(|log| log.map(Box::new)))
+            .await
+        {
+            Ok(Some(log)) => log,
+            Ok(None) => return true,
+            Err(error) => {
+                tracing::warn!(directory = moved.name, %error, "cannot open the log of a moved replica; retrying later");
+                return false;
+            }
+        };
+        let (epochs, end) = (LeaderEpochs::new(log.epochs().to_vec()), log.log_end_offset());
+        let (offsets, local) = (log.local_start().0..end, LocalLog { reader: log.reader(), epochs, end });
+        result = replicas.uploaded.secure(SecureRequest { offsets, log: Some(local), ..request }).await;
+        on_blocking_thread(move || drop(log)).await;
+    }
+    *has_store_failed = matches!(result, Err(SecureError::Unavailable(_)));
+    result.is_ok()
+}
+
 /// `silent` collects the leaders that did not respond in this round, so that each of them costs only one timeout.
 async fn is_dispensable(
     moved: &MovedReplica,
+    image: &Image,
     replicas: &Replicas,
     replication: &Replication,
     silent: &mut BTreeSet<BrokerId>,
 ) -> bool {
     let key = moved.key;
-    let step = moved.next_step(&replicas.image());
+    let step = moved.next_step(image);
     let response = match step {
         MovedStep::Delete => return true,
         // The replica has moved back.
@@ -95,16 +129,11 @@ async fn is_dispensable(
 
 /// Whether the bucket contains the directory's last batch, which the leader may have deleted from its volume. A store that
 /// has failed is not asked again in this round.
-async fn is_uploaded(
-    moved: &MovedReplica,
-    replicas: &Replicas,
-    uploaded: &UploadedBatches,
-    has_store_failed: &mut bool,
-) -> bool {
+async fn is_uploaded(moved: &MovedReplica, replicas: &Replicas, has_store_failed: &mut bool) -> bool {
     let image = replicas.image();
     match moved.next_step(&image) {
         MovedStep::Ask(_, offset) if !*has_store_failed => {
-            let read = uploaded.read(&image, moved.key, offset).await;
+            let read = replicas.uploaded.read(&image, moved.key, offset).await;
             *has_store_failed = read.is_err();
             read.is_ok_and(|batches| moved.is_covered_by_upload(&batches))
         }

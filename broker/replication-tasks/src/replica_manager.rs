@@ -42,7 +42,6 @@ use crate::metadata_cache::MetadataCache;
 use crate::metrics::ReplicaMetrics;
 use crate::parallel::in_parallel;
 use crate::repair::RepairList;
-use crate::repair_source::UploadedBatches;
 use crate::replica::{ReplicaContext, VerificationQueue};
 use crate::replicas::Replicas;
 use crate::replication::{ControllerChannel, ReplicaClient, Replication, TaskContext};
@@ -80,7 +79,6 @@ pub struct ReplicaManager {
     damaged: Mutex<Vec<TopicIdPartition>>,
     /// The replicas under repair.
     repairs: Arc<RepairList>,
-    uploaded: Arc<UploadedBatches>,
     /// Elected replicas of tiered partitions whose logs have to be restored before they lead.
     waiting_leaders: Mutex<BTreeSet<TopicIdPartition>>,
     /// Replicas that could not be opened for lack of resources.
@@ -147,7 +145,6 @@ impl ReplicaManager {
             failed_role_changes: Mutex::default(),
             damaged: Mutex::default(),
             repairs: Arc::default(),
-            uploaded: Arc::default(),
             waiting_leaders: Mutex::default(),
             shortages: Mutex::default(),
             deferred_creations: Mutex::default(),

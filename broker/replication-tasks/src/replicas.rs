@@ -24,6 +24,7 @@ use crate::events::{self, ReplicaEvent};
 use crate::folder::{FolderReplicas, ReplicaFolder, ReplicaOffsets};
 use crate::load::LoadMeter;
 use crate::metadata_cache::MetadataCache;
+use crate::repair_source::UploadedBatches;
 use crate::replica::{PendingDeletion, Replica};
 use crate::worklists::{PeriodicTask, Worklists};
 
@@ -89,6 +90,8 @@ pub struct Replicas {
     pub stalls: Mutex<Stalls>,
     /// The replicas that were repaired since the log cleaner last looked for work.
     pub(crate) repaired: Mutex<BTreeSet<TopicIdPartition>>,
+    /// The bucket, if the broker has one.
+    pub(crate) uploaded: Arc<UploadedBatches>,
     maps: RwLock<Maps>,
     worklists: Arc<Worklists>,
     /// A bit for each task whose next checkpoint has to read all replicas: they have come or gone, or a write has failed.
@@ -127,6 +130,7 @@ impl Replicas {
             load,
             stalls: Mutex::default(),
             repaired: Mutex::default(),
+            uploaded: Arc::default(),
             maps: RwLock::default(),
             worklists: Arc::default(),
             full_checkpoints: AtomicU16::new(u16::MAX),

@@ -26,6 +26,7 @@ use odradek_tiering::keys::{ParsedKey, parse_key};
 use parking_lot::Mutex;
 
 use crate::failing_reads::{FailingRead, FailingReads, ObjectRead};
+use crate::known_fallbacks::KnownFallbacks;
 
 /// A condition for listing, writing or deleting objects. It is a trait because its check reads the store through a
 /// [`Bucket`] of its own.
@@ -116,6 +117,7 @@ pub struct Bucket {
     /// See [`Self::take_unreadable_offsets`].
     unreadable_offsets: Mutex<BTreeMap<TopicIdPartition, Range<Offset>>>,
     failing_reads: Mutex<FailingReads>,
+    pub(crate) fallbacks: KnownFallbacks,
     pool: OnceLock<ThreadPool>,
     format_check: Option<Box<dyn Precondition>>,
     pub(crate) planted: Planted<PlantedBug>,
@@ -145,6 +147,7 @@ impl Bucket {
             reports: Mutex::default(),
             unreadable_offsets: Mutex::default(),
             failing_reads: Mutex::new(FailingReads::new(settings)),
+            fallbacks: KnownFallbacks::default(),
             pool: OnceLock::new(),
             format_check: None,
             planted: Planted::default(),
@@ -271,10 +274,16 @@ impl Bucket {
         Ok(())
     }
 
-    /// Logs that a live object is missing or damaged, and raises the alert. Ignores [`RemoteError::Unavailable`].
+    /// Logs that a live object is missing or damaged, and raises the alert. Ignores [`RemoteError::Unavailable`], and objects
+    /// whose substitutes this broker knows.
     pub fn report_unreadable(&self, error: &RemoteError) {
         let (RemoteError::Missing { key } | RemoteError::Damaged { key, .. }) = error else { return };
-        if let Some(ParsedKey::Object(partition, name)) = key.strip_prefix(&self.prefix).map(parse_key) {
+        let parsed = key.strip_prefix(&self.prefix).map(parse_key);
+        if let Some(ParsedKey::Object(partition, name) | ParsedKey::Substitute(partition, name)) = parsed {
+            self.fallbacks.remove(&name);
+            if self.fallbacks.replace_all_of(partition, &name) {
+                return;
+            }
             let mut offsets = self.unreadable_offsets.lock();
             let known = offsets.entry(partition).or_insert(name.base..name.end);
             *known = known.start.min(name.base)..known.end.max(name.end);
@@ -294,10 +303,13 @@ impl Bucket {
             }
             reports.pop_front();
         }
-        let sentence = format!("The {error}. Restore the object, or delete the partition's records up to its end.");
+        let sentence = format!(
+            "The {error}. A replica that still has its records uploads them again. Otherwise restore the object, or \
+             delete the partition's records up to its end."
+        );
         reports.push_back(Report { key: key.clone(), sentence, at: now });
         drop(reports);
-        tracing::error!(%error, "cannot read a tiered object; restore it, or delete the records up to its end");
+        tracing::error!(%error, "cannot read a tiered object; unless a replica uploads its records again, restore it");
     }
 
     /// For each partition, one range that covers all objects that were reported as unreadable since the last call.

@@ -100,6 +100,8 @@ pub(crate) async fn is_given_up(
 pub(crate) struct UnusableList {
     pub(crate) owner: ObjectName,
     pub(crate) error: RemoteError,
+    /// The nearest object above the offset whose entry is known. Its timestamp is an upper bound for all objects in between.
+    pub(crate) group: ObjectEntry,
 }
 
 /// Goes back from `name` over the objects that were given up and end above `offset`, and returns the oldest of them, or else
@@ -129,7 +131,7 @@ pub(crate) async fn entries_from(
     mut offset: Offset,
 ) -> Result<(Offset, Vec<ObjectEntry>), RemoteError> {
     loop {
-        let UnusableList { owner, error } = match look_up(bucket, key, state, offset).await? {
+        let UnusableList { owner, error, .. } = match look_up(bucket, key, state, offset).await? {
             Ok(entries) => return Ok((offset, entries)),
             Err(unusable) => unusable,
         };
@@ -166,7 +168,7 @@ pub async fn read_list(bucket: &Bucket, key: TopicIdPartition, state: &TieredSta
 }
 
 /// Whether the state has several objects, but the store lists none of their generation. That points to an emptied or
-/// exchanged store, rather than to the loss of an object.
+/// exchanged store, rather than to the loss of an object. A substitute for the first records counts as an object.
 pub(crate) async fn has_vanished(
     bucket: &Bucket,
     key: TopicIdPartition,
@@ -178,9 +180,11 @@ pub(crate) async fn has_vanished(
     let before_first = object_key(key, &ObjectName { generation: state.generation, ..ObjectName::default() });
     let page = bucket.list(&partition_prefix(key), Some(&before_first)).await?;
     // An unknown key proves nothing, since objects may follow it on later pages.
-    Ok(page.first().is_none_or(
-        |first| matches!(parse_key(&first.key), ParsedKey::Object(_, name) if name.generation > state.generation),
-    ))
+    Ok(page.first().is_none_or(|first| match parse_key(&first.key) {
+        ParsedKey::Object(_, name) => name.generation > state.generation,
+        ParsedKey::Substitute(_, name) => name.generation > state.generation || name.base > state.log_start.0,
+        ParsedKey::Snapshot(_) | ParsedKey::Probe | ParsedKey::Unknown => false,
+    }))
 }
 
 /// Between 1 and 256 consecutive objects, from the one that contains `offset`, or the log start if that is higher. The
@@ -208,11 +212,13 @@ pub(crate) async fn look_up(
     let Some(mut owner) = state.objects.map(|objects| objects.head).filter(|head| offset < head.name.end) else {
         return Ok(Ok(Vec::new()));
     };
+    let mut max_timestamp = state.objects.map_or(-1, |objects| objects.max_timestamp);
     while offset < owner.name.base {
-        let (list, unusable) = search_lists(bucket, key, &owner, offset).await?;
+        let (list, mut unusable) = search_lists(bucket, key, &owner, offset).await?;
+        unusable.group.max_timestamp = max_timestamp;
         let Some(list) = list else { return Ok(Err(unusable)) };
         let Some(item) = list.find(offset) else { return Ok(Err(unusable)) };
-        owner = item.last;
+        (owner, max_timestamp) = (item.last, item.max_timestamp);
         if owner.name.base <= offset {
             return Ok(Ok(list.entries_from(offset)));
         }
@@ -309,10 +315,10 @@ async fn search_lists(
             Ok(list) => break list,
             Err(error @ RemoteError::Unavailable(_)) => return Err(error),
             Err(error) if name.previous == 0 || name.base <= floor || lost.len() == MAX_LOST_LISTS => {
-                return Ok((None, UnusableList { owner: name, error }));
+                return Ok((None, UnusableList { owner: name, error, group: *owner }));
             }
             Err(error) => {
-                let unusable = UnusableList { owner: name, error };
+                let unusable = UnusableList { owner: name, error, group: *owner };
                 let Some((previous, size)) = find_predecessor(bucket, key, &name).await? else {
                     return Ok((None, unusable));
                 };
@@ -328,6 +334,7 @@ async fn search_lists(
     let unusable = lost.pop().unwrap_or_else(|| UnusableList {
         owner: object.name,
         error: bucket.damaged(&object.key, "the list does not reach the log start"),
+        group: *owner,
     });
     Ok((Some(list), unusable))
 }

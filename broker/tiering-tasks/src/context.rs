@@ -14,6 +14,7 @@ use tokio::sync::Notify;
 
 use crate::bucket::Bucket;
 use crate::job_queue::MAX_RUNNING_JOBS;
+use crate::safeguard::Safeguard;
 
 /// One thread for the scheduler, and one for each build, restore, deletion and check of an object, so that none waits for another.
 const MAX_THREADS: usize = 1 + 4 * MAX_RUNNING_JOBS;
@@ -48,6 +49,7 @@ pub(crate) struct Report {
 #[derive(Debug)]
 pub(crate) struct Context {
     pub(crate) bucket: Arc<Bucket>,
+    pub(crate) safeguard: Arc<Safeguard>,
     pub(crate) settings: Arc<BrokerSettings>,
     pub(crate) replicas: Arc<Replicas>,
     pub(crate) replica_manager: Arc<ReplicaManager>,

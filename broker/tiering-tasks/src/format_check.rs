@@ -165,7 +165,7 @@ async fn format_of_sample(bucket: &Bucket, sample: ListedKey, max_bytes: u64) ->
 async fn samples(bucket: &Bucket, prefix: &str) -> Result<Vec<ListedKey>, RemoteError> {
     let page = bucket.list(prefix, None).await?;
     let is_wanted = |listed: &ListedKey| match parse_key(&listed.key) {
-        ParsedKey::Object(..) => true,
+        ParsedKey::Object(..) | ParsedKey::Substitute(..) => true,
         ParsedKey::Snapshot(_) => prefix == SNAPSHOT_PREFIX,
         ParsedKey::Probe | ParsedKey::Unknown => false,
     };

@@ -14,13 +14,17 @@ pub mod chain;
 mod context;
 mod download;
 mod failing_reads;
+mod fallback;
 mod footer_cache;
 mod format_check;
 mod inquiry;
 mod job_queue;
+mod known_fallbacks;
+mod log_reads;
 mod probe;
 pub mod reads;
 mod restore;
+mod safeguard;
 mod scheduler;
 mod steps;
 #[cfg(test)]

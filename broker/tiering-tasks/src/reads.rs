@@ -4,6 +4,7 @@
 //! [`ReadCache`] takes the decisions. This module adds the lock, the fetch quota, and the task that runs the loads. Batches
 //! are copied, verified and decompressed outside the lock.
 
+mod fallbacks;
 #[cfg(test)]
 mod tests;
 
@@ -28,6 +29,7 @@ use tokio::sync::{Mutex as AsyncMutex, Notify};
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 use tokio_util::sync::CancellationToken;
 
+use self::fallbacks::Searches;
 use crate::bucket::{Bucket, RemoteError};
 use crate::chain::run_load;
 
@@ -123,6 +125,7 @@ pub struct RemoteReads {
     /// Tells the task that a caller has used the cache, so that a load may be due.
     changed: Notify,
     quota: Mutex<Throttle>,
+    searches: Mutex<Searches>,
     /// A decompressed batch can take 100 MiB, so only the holder of this lock decompresses.
     decompression: Arc<AsyncMutex<()>>,
     /// Only one search of each account waits for `decompression`, so accounts take turns. Lists only accounts that search.
@@ -143,6 +146,7 @@ impl RemoteReads {
             cache: Mutex::new(cache),
             changed: Notify::new(),
             quota: Mutex::new(Throttle::new(parts.settings.number(QUOTA_SETTING) as u64, parts.clock.monotonic())),
+            searches: Mutex::default(),
             decompression: Arc::default(),
             search_turns: Mutex::default(),
             parts,
@@ -151,10 +155,11 @@ impl RemoteReads {
 
     /// Runs the loads until `stopping`, which cancels them. Sets no timer while nothing is cached or queued.
     pub async fn run(self: Arc<Self>, stopping: CancellationToken) {
-        let mut loads = TaskSet::default();
+        let (mut loads, mut searches) = (TaskSet::default(), TaskSet::default());
         let (mut sweep_at, mut warned_at) = (None, None);
         loop {
             self.start_loads(&mut loads);
+            self.start_searches(&mut searches);
             if sweep_at.is_none() && !self.cache.lock().is_idle() {
                 sweep_at = Some(Instant::now() + SWEEP_INTERVAL);
             }
@@ -178,6 +183,10 @@ impl RemoteReads {
                     }
                     self.with_cache(|cache, now| cache.finish_load(&load, result, now));
                 }
+                Some(finished) = searches.join_next() => {
+                    let (key, is_found) = finished.expect("no search for a fallback panics");
+                    self.searches.lock().finish(key, is_found, self.parts.clock.monotonic());
+                }
                 () = self.changed.notified() => {}
             }
         }
@@ -196,11 +205,12 @@ impl RemoteReads {
             return RemoteRead::Pending;
         }
         let up_to = query.offsets.end;
-        let blocks = match self.change_cache(|cache, now| cache.find(&query, wake, now)) {
+        let (query, answer) = self.find(&mut query, &mut -1, wake);
+        let blocks = match answer {
             Answer::Ready { blocks: Some(blocks), .. } => blocks,
             Answer::Ready { blocks: None, .. } => return RemoteRead::Gap { next_offset: up_to },
             Answer::Pending => return RemoteRead::Pending,
-            Answer::Failed(error) => return RemoteRead::Failed(error),
+            Answer::Failed(failure) => return RemoteRead::Failed(failure.error),
         };
         let first = blocks.first_batch(request.offset);
         if first.end > up_to {
@@ -235,7 +245,10 @@ impl RemoteReads {
         range: &RemoteRange,
         offset: Offset,
     ) -> Option<Timestamp> {
-        let query = new_query(key, range, offset, Goal::Timestamp, &Account::COMMON);
+        let mut query = new_query(key, range, offset, Goal::Timestamp, &Account::COMMON);
+        if let Some(entry) = self.parts.bucket.fallbacks.get(key, &range.state, offset) {
+            query = query.within(entry);
+        }
         self.change_cache(|cache, now| cache.find_timestamp(&query, now))
     }
 
@@ -276,7 +289,8 @@ impl RemoteReads {
         let wake = Arc::new(Notify::new());
         let mut largest = -1;
         loop {
-            let (end, blocks) = match self.change_cache(|cache, now| cache.find(&query, Some(&wake), now)) {
+            let (asked, answer) = self.find(&mut query, &mut largest, Some(&wake));
+            let (end, blocks) = match answer {
                 Answer::Ready { blocks, skipped } => {
                     largest = skipped.max(largest);
                     let Some(blocks) = blocks else { return Ok(SearchOutcome::AtMost(largest)) };
@@ -289,10 +303,10 @@ impl RemoteReads {
                     let _elapsed = timeout(pause, wake.notified()).await;
                     continue;
                 }
-                Answer::Failed(error) => return Err(error),
+                Answer::Failed(failure) => return Err(failure.error),
             };
-            let Some(outcome) = self.search_blocks(&query, blocks, wanted).await else { continue };
-            self.change_cache(|cache, now| cache.release(&query, end, now));
+            let Some(outcome) = self.search_blocks(&asked, blocks, wanted).await else { continue };
+            self.change_cache(|cache, now| cache.release(&asked, end, now));
             let SearchOutcome::AtMost(bound) = outcome else { return Ok(outcome) };
             (largest, query.offsets.start) = (bound.max(largest), end);
         }

@@ -4,18 +4,20 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use odradek_log::{AbortedTransaction, ProducerSnapshot, ReadError};
-use odradek_model::{ObjectName, Offset, ProducerId, TieredObjects, TieredState, Timestamp, TopicIdPartition};
-use odradek_partition::HeadState;
+use odradek_log::{AbortedTransaction, ProducerSnapshot};
+use odradek_model::{ObjectName, Offset, ProducerId, TieredObjects, TieredState, TopicIdPartition};
+use odradek_partition::{HeadState, Partition};
 use odradek_platform::threads::finished;
 use odradek_replication_tasks::replication::ResponseFuture;
-use odradek_replication_tasks::{RepairSource, TieredFacts};
+use odradek_replication_tasks::{RepairSource, SecureError, SecureRequest};
 use odradek_tiering::keys::object_key;
 use odradek_tiering::{Footer, FooterState};
 
 use crate::bucket::{Bucket, RemoteError};
-use crate::chain;
 use crate::context::Context;
+use crate::log_reads::local_producers;
+use crate::safeguard::Safeguard;
+use crate::{chain, fallback};
 
 /// The size of one read for a repair, which is the same as from another replica.
 const REPAIR_BYTES: usize = 1 << 20;
@@ -50,7 +52,7 @@ pub(crate) async fn from_head(
 ) -> Result<(), String> {
     let TieredObjects { head, is_adopted, .. } = objects;
     let (bucket, manager) = (Arc::clone(&context.bucket), Arc::clone(&context.replica_manager));
-    let footer = match chain::read_footer_unless_given_up(&bucket, key, head.name, head.size).await {
+    let footer = match Box::pin(read_head(&context, key, &objects)).await? {
         Ok(Some(footer)) => footer,
         Ok(None) => {
             let committed = committed_before(&bucket, key, head.name).await;
@@ -71,7 +73,7 @@ pub(crate) async fn from_head(
     };
     let mut last_batch = Bytes::new();
     if is_adopted {
-        match chain::read_batches(&bucket, key, head.name, head.size, head.name.end - 1, 0).await {
+        match chain::read_batches(&bucket, key, footer.entry.name, footer.entry.size, head.name.end - 1, 0).await {
             Ok(batch) => last_batch = batch,
             // The epochs have to suffice then, or one damaged block would leave the partition without a leader.
             Err(error @ RemoteError::Damaged { .. }) => bucket.report_unreadable(&error),
@@ -87,6 +89,39 @@ pub(crate) async fn from_head(
         )
     };
     finished(context.run_blocking(restore)).await
+}
+
+/// Reads the footer of the head or of its substitute, as [`chain::read_footer_unless_given_up`] does. An elected replica may be
+/// about to discard its log, so this first secures the records of that log, and fails if it cannot.
+async fn read_head(
+    context: &Context,
+    key: TopicIdPartition,
+    objects: &TieredObjects,
+) -> Result<Result<Option<Footer>, RemoteError>, String> {
+    let (bucket, head) = (&*context.bucket, objects.head);
+    let replica = context.replicas.replica(key);
+    let Some(facts) = replica.as_ref().and_then(|replica| replica.tiered_facts()) else {
+        return Err("the replica is closed".to_owned());
+    };
+    let footer = match chain::read_footer_unless_given_up(bucket, key, head.name, head.size).await {
+        Err(error @ (RemoteError::Missing { .. } | RemoteError::Damaged { .. }))
+            if facts.state.objects.is_some_and(|current| current.head == head) =>
+        {
+            let substitute = fallback::find_head_substitute(bucket, key, &facts.state).await;
+            substitute.and_then(|found| found.map(Some).ok_or(error))
+        }
+        result => result,
+    };
+    let has_last_epoch = objects.end_epoch < 0 || facts.epochs.epoch_at(head.name.end - 1) == Some(objects.end_epoch);
+    let may_restart = facts.log_end < head.name.end || !has_last_epoch;
+    if matches!(footer, Ok(Some(_)))
+        && may_restart
+        && replica.is_some_and(|replica| replica.inspect(Partition::waits_to_lead))
+    {
+        let request = finished(context.run_blocking(move || facts.secure_request(key))).await;
+        context.safeguard.secure_all(&request).await.map_err(|error| error.to_string())?;
+    }
+    Ok(footer)
 }
 
 /// Transactions by their producers and first offsets.
@@ -126,7 +161,7 @@ fn restore_without_head(
     let Some(facts) = replica.tiered_facts() else { return Ok(()) };
     let head = objects.head.name;
     let mut producers =
-        local_producers(&facts, head.end, context.replicas.clock.now_ms()).map_err(|error| error.to_string())?;
+        local_producers(&facts.reader, head.end, context.replicas.clock.now_ms()).map_err(|error| error.to_string())?;
     // The log may differ from the uploader's log, so its sequence numbers must not make a batch count as a duplicate.
     producers.forget_sequences();
     let abort = |(producer_id, first_offset)| AbortedTransaction {
@@ -156,31 +191,10 @@ fn restore_without_head(
     context.replica_manager.restore_from_head(key, &state)
 }
 
-/// The producers at `end`, as far as the local log shows them. Blocks.
-fn local_producers(facts: &TieredFacts, end: Offset, now_ms: Timestamp) -> Result<ProducerSnapshot, ReadError> {
-    let (mut producers, mut next) = (ProducerSnapshot::default(), facts.local_start.0);
-    if facts.log_end < end {
-        return Ok(producers);
-    }
-    match facts.reader.producers_at(end.max(next), now_ms) {
-        // The log has no producer snapshot, but its batches still show the transactions that have local records.
-        Err(ReadError::Disk(error)) if error.is_not_found() => {}
-        result => return result,
-    }
-    while next < end {
-        let slice = facts.reader.read(next, REPAIR_BYTES, end, true)?;
-        if slice.bytes.is_empty() {
-            break;
-        }
-        producers.apply(&slice.bytes, now_ms);
-        next = slice.next_offset;
-    }
-    Ok(producers)
-}
-
-/// Reads batches for the repair of a damaged segment. The replica manager owns it, so it must not hold the [`Context`].
+/// Reads batches for the repair of a damaged segment, and secures the records of logs that are to be discarded. The replica manager
+/// owns it, so it must not hold the [`Context`].
 #[derive(Debug)]
-pub(crate) struct BucketRepairSource(pub(crate) Arc<Bucket>);
+pub(crate) struct BucketRepairSource(pub(crate) Arc<Safeguard>);
 
 impl RepairSource for BucketRepairSource {
     fn read(
@@ -189,9 +203,24 @@ impl RepairSource for BucketRepairSource {
         state: Arc<TieredState>,
         offset: Offset,
     ) -> ResponseFuture<'_, Bytes, String> {
-        Box::pin(
-            async move { read_batches(&self.0, key, &state, offset).await.map_err(|error| report(&self.0, &error)) },
-        )
+        let bucket = &*self.0.bucket;
+        Box::pin(async move {
+            let error = match read_batches(bucket, key, &state, offset).await {
+                Ok(batches) => return Ok(batches),
+                Err(RemoteError::Unavailable(reason)) => return Err(reason),
+                Err(error) => error,
+            };
+            let offset = offset.max(state.log_start.0);
+            let Ok(Some(entry)) = Box::pin(fallback::find(bucket, key, &state, offset)).await else {
+                return Err(report(bucket, &error));
+            };
+            let batches = chain::read_batches(bucket, key, entry.name, entry.size, offset, REPAIR_BYTES).await;
+            batches.map_err(|error| report(bucket, &error))
+        })
+    }
+
+    fn secure(&self, request: SecureRequest) -> ResponseFuture<'_, (), SecureError> {
+        Box::pin(async move { self.0.secure_all(&request).await })
     }
 }
 

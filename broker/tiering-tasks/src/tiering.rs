@@ -27,6 +27,7 @@ use crate::context::{Backlog, Context};
 use crate::format_check::FormatCheck;
 use crate::reads::{RemoteReads, RemoteReadsParts};
 use crate::restore::BucketRepairSource;
+use crate::safeguard::Safeguard;
 use crate::steps::{BrokerSteps, LowerOffsets};
 use crate::{probe, scheduler};
 
@@ -143,7 +144,16 @@ impl Tiering {
         });
         let bucket = Bucket::new(store, &cluster_id, &settings, Arc::clone(&replicas.clock));
         let bucket = Arc::new(bucket.with_format_check(format_check));
-        replica_manager.set_repair_source(Arc::new(BucketRepairSource(Arc::clone(&bucket))));
+        let safeguard = Arc::new(Safeguard {
+            bucket: Arc::clone(&bucket),
+            settings: Arc::clone(&settings),
+            metadata: Arc::clone(&replicas.metadata),
+            clock: Arc::clone(&replicas.clock),
+            random: Arc::clone(&random),
+            max_bytes: (settings.number("remote.log.object.bytes") as usize).min(memory_bytes / 16).max(1),
+            turn: tokio::sync::Mutex::default(),
+        });
+        replica_manager.set_repair_source(Arc::new(BucketRepairSource(Arc::clone(&safeguard))));
         let reads = RemoteReads::new(RemoteReadsParts {
             id: replicas.id,
             bucket: Arc::clone(&bucket),
@@ -155,6 +165,7 @@ impl Tiering {
         });
         let context = Arc::new(Context {
             bucket,
+            safeguard,
             settings,
             replicas,
             replica_manager,

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use odradek_log::{ProducerSnapshot, ReadError};
-use odradek_model::{LeaderEpoch, ObjectEntry, Offset, Timestamp};
+use odradek_model::{LeaderEpoch, ObjectEntry, Timestamp};
 use odradek_platform::threads::finished;
 use odradek_replication_tasks::{Replica, TieredFacts};
 use odradek_tiering::keys::object_key;
@@ -18,10 +18,8 @@ use crate::bucket::RemoteError;
 use crate::chain;
 use crate::context::Context;
 use crate::job_queue::BackOff;
+use crate::log_reads::{FillError, fill};
 use crate::restore::producers_of;
-
-/// The size of one read of the log. A larger batch is read alone.
-const READ_BYTES: usize = 1 << 20;
 
 /// Why no object was built.
 #[derive(Debug, thiserror::Error)]
@@ -56,6 +54,16 @@ impl From<ReadError> for BuildError {
 impl From<DraftError> for BuildError {
     fn from(error: DraftError) -> Self {
         Self::Blocked(error.to_string())
+    }
+}
+
+impl From<FillError> for BuildError {
+    fn from(error: FillError) -> Self {
+        match error {
+            FillError::Read(error) => error.into(),
+            FillError::Draft(error) => error.into(),
+            FillError::Unstable(_) => Self::Transient(error.to_string()),
+        }
     }
 }
 
@@ -200,7 +208,10 @@ impl Build {
         // A gap lists only the aborted transactions that are still open at its end.
         let (from, end) = match self.plan.kind {
             UploadKind::Gap => (self.plan.up_to, self.plan.up_to),
-            UploadKind::Full | UploadKind::Partial => (self.plan.position.base, self.fill(&mut draft, up_to)?),
+            UploadKind::Full | UploadKind::Partial => {
+                let offsets = self.plan.position.base..up_to;
+                (offsets.start, fill(&self.facts.reader, offsets, self.max_bytes, &mut draft)?)
+            }
         };
         let list = match earlier {
             Earlier::Footer(footer) => &footer.list,
@@ -232,37 +243,6 @@ impl Build {
             }
             result => result,
         }
-    }
-
-    /// Adds batches until the object is full or has reached `up_to`. Returns the end of the object.
-    fn fill(&self, draft: &mut ObjectDraft, up_to: Offset) -> Result<Offset, BuildError> {
-        let (reader, base) = (&self.facts.reader, self.plan.position.base);
-        let mut next = base;
-        while next < up_to && draft.record_bytes() < self.max_bytes {
-            let free_bytes = self.max_bytes - draft.record_bytes();
-            let slice = reader.read(next, free_bytes.min(READ_BYTES), up_to, true)?;
-            if slice.bytes.is_empty() {
-                // Either compaction has removed the remaining offsets, or the plan ends inside the next batch.
-                let following = reader.read(next, 0, Offset::MAX, true)?;
-                if following.bytes.is_empty() || following.base_offset >= up_to {
-                    next = up_to;
-                }
-                break;
-            }
-            if next > base && slice.bytes.len() > free_bytes {
-                break;
-            }
-            if let Err(error) = draft.push(&slice.bytes) {
-                // This makes the log verify the segment, which leads to its repair.
-                reader.suspect_offset(slice.base_offset);
-                return Err(error.into());
-            }
-            next = slice.next_offset;
-        }
-        if next == base {
-            return Err(BuildError::Transient(format!("the batch at offset {base} is not stable yet")));
-        }
-        Ok(next)
     }
 }
 

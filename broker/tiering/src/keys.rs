@@ -6,16 +6,22 @@
 use odradek_model::{BrokerId, ObjectName, SnapshotName, TopicId, TopicIdPartition};
 use uuid::Uuid;
 
+use crate::substitute::{SUBSTITUTE_EPOCH, is_substitute};
+
 /// The prefix of all snapshots of the metadata.
 pub const SNAPSHOT_PREFIX: &str = "snapshots/";
 /// The prefix of the objects with which brokers check that the store works.
 pub const PROBE_PREFIX: &str = "probes/";
+/// The folder of the substitutes within a generation. It sorts after the objects.
+const SUBSTITUTES: &str = "substitutes";
 
 /// What a key in a listing stands for.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum ParsedKey {
     /// An object with the records of a partition.
     Object(TopicIdPartition, ObjectName),
+    /// A [substitute](crate::substitute) for records of an unreadable object.
+    Substitute(TopicIdPartition, ObjectName),
     /// A snapshot of the metadata.
     Snapshot(SnapshotName),
     /// The object with which a broker checks that the store works.
@@ -34,9 +40,18 @@ pub fn partition_prefix(key: TopicIdPartition) -> String {
     format!("{}{:010}/", topic_prefix(key.topic), key.partition)
 }
 
-/// The key of an object: `TOPIC_ID/PARTITION/GENERATION/BASE-END-EPOCH-ID-PREVIOUS`.
+/// The prefix of the substitutes in one generation of a partition.
+pub fn substitute_prefix(key: TopicIdPartition, generation: u32) -> String {
+    format!("{}{generation:010}/{SUBSTITUTES}/", partition_prefix(key))
+}
+
+/// The key of an object: `TOPIC_ID/PARTITION/GENERATION/BASE-END-EPOCH-ID-PREVIOUS`. The key of a substitute ends with
+/// `substitutes/END-BASE-ID` instead, so that a listing can begin with the substitutes that end above an offset.
 pub fn object_key(key: TopicIdPartition, name: &ObjectName) -> String {
     let ObjectName { generation, base, end, leader_epoch, id, previous } = name;
+    if is_substitute(name) {
+        return format!("{}{end:019}-{base:019}-{id:016x}", substitute_prefix(key, *generation));
+    }
     let prefix = partition_prefix(key);
     format!("{prefix}{generation:010}/{base:019}-{end:019}-{leader_epoch:010}-{id:016x}-{previous:016x}")
 }
@@ -67,11 +82,17 @@ fn parse_known_key(text: &str) -> Option<ParsedKey> {
         return (snapshot_key(name) == text).then_some(ParsedKey::Snapshot(name));
     }
     // Splitting at each hyphen also rules out negative numbers.
-    let mut parts = text.split(['/', '-']);
+    let mut parts = text.split(['/', '-']).peekable();
     let topic = TopicId(Uuid::try_parse(parts.next()?).ok()?);
     let key = TopicIdPartition { topic, partition: parts.next()?.parse().ok()? };
+    let generation = parts.next()?.parse().ok()?;
+    if parts.next_if_eq(&SUBSTITUTES).is_some() {
+        let (end, base, id) = (parts.next()?.parse().ok()?, parts.next()?.parse().ok()?, parse_id(parts.next()?)?);
+        let name = ObjectName { generation, base, end, leader_epoch: SUBSTITUTE_EPOCH, id, previous: 0 };
+        return (is_valid_name(&name) && object_key(key, &name) == text).then_some(ParsedKey::Substitute(key, name));
+    }
     let name = ObjectName {
-        generation: parts.next()?.parse().ok()?,
+        generation,
         base: parts.next()?.parse().ok()?,
         end: parts.next()?.parse().ok()?,
         leader_epoch: parts.next()?.parse().ok()?,
@@ -97,12 +118,16 @@ mod tests {
         let expected = "00000000000000000000000000000007/0000000003/0000000001/\
                         0000000000000000009-0000000000000000120-0000000004-00000000000000ab-0000000000000000";
         assert_eq!(object_key(KEY, &NAME), expected);
-        let largest = ObjectName { base: i64::MAX - 1, end: i64::MAX, leader_epoch: i32::MAX, id: u64::MAX, ..NAME };
+        let largest =
+            ObjectName { base: i64::MAX - 1, end: i64::MAX, leader_epoch: i32::MAX - 1, id: u64::MAX, ..NAME };
         let names = [NAME, ObjectName { base: 10, ..NAME }, largest, ObjectName { generation: u32::MAX, ..NAME }];
         assert!(names.map(|name| object_key(KEY, &name)).is_sorted());
         for name in names {
             assert_eq!(parse_key(&object_key(KEY, &name)), ParsedKey::Object(KEY, name));
         }
+        let substitute = ObjectName { leader_epoch: SUBSTITUTE_EPOCH, ..NAME };
+        assert!(object_key(KEY, &substitute) > object_key(KEY, &largest));
+        assert_eq!(parse_key(&object_key(KEY, &substitute)), ParsedKey::Substitute(KEY, substitute));
         let snapshot = SnapshotName { number: u64::MAX, id: 5 };
         assert_eq!(parse_key(&snapshot_key(snapshot)), ParsedKey::Snapshot(snapshot));
         assert_eq!(parse_key(&probe_key(BrokerId(2))), ParsedKey::Probe);

@@ -22,6 +22,7 @@ mod object;
 mod planted;
 pub mod reads;
 pub mod retention;
+pub mod substitute;
 #[cfg(test)]
 mod tests;
 pub mod upload;

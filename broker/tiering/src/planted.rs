@@ -28,6 +28,10 @@ pub enum PlantedBug {
     DisabledBeforeBackfill,
     /// A response never waits for a load, even if its client has already come too late for the same blocks.
     RepeatedLoadNotAwaited,
+    /// A moved replica, and a log that restarts after the tiered end, are discarded without a look at their records' objects.
+    LastCopyDiscarded,
+    /// Retention waits for the entries of objects that no readable list names.
+    RetentionAwaitsLostList,
     /// The bucket manager judges by the current metadata, instead of a snapshot that is old enough.
     DeletesByLiveMetadata,
     /// The bucket manager takes a list that it could not read for an empty one.

@@ -25,8 +25,8 @@ use odradek_model::{Account, Allowances, MonotonicTime, Offset, Planted, Timesta
 
 use self::ahead::ReadAhead;
 use self::items::{Class, Items};
-use self::load::{ChainId, ItemKey, Kind};
-pub use self::load::{Goal, Load, LoadPart, Loaded, Query};
+pub use self::load::{ChainId, Goal, Load, LoadPart, Loaded, Query};
+use self::load::{ItemKey, Kind};
 use self::misses::Misses;
 use self::plan::{Cursor, Planner, Step};
 use self::turns::{Ticket, Turns};
@@ -74,7 +74,18 @@ pub enum Answer {
     /// The answer is not known yet.
     Pending,
     /// A needed object is missing or damaged.
-    Failed(RemoteError),
+    Failed(Failure),
+}
+
+/// Where and why a reader cannot continue.
+#[derive(Debug)]
+pub struct Failure {
+    /// The object that is missing or damaged.
+    pub error: RemoteError,
+    /// The offset that the reader has reached. The offsets before it contain nothing that the reader looks for.
+    pub offset: Offset,
+    /// An upper bound of the timestamps before that offset.
+    pub skipped: Timestamp,
 }
 
 /// Callers with the same question share one reader.
@@ -168,11 +179,12 @@ impl<W> ReadCache<W> {
         let mut cursor = reader.map_or(Cursor::at(key.offset), |reader| reader.cursor);
         let step =
             Planner { items: &mut self.items, query, key_prefix: &self.settings.key_prefix, now }.plan(&mut cursor);
+        let failed = |error| Answer::Failed(Failure { error, offset: cursor.offset, skipped: cursor.skipped });
         let answer = match (step, reader.map(|reader| &reader.phase)) {
             (Step::Blocks(_, blocks), _) => Answer::Ready { blocks: Some(blocks), skipped: cursor.skipped },
             (Step::End, _) => Answer::Ready { blocks: None, skipped: cursor.skipped },
-            (Step::Failed(error), _) => Answer::Failed(error),
-            (_, Some(Phase::Done(Some(error)))) => Answer::Failed(error.clone()),
+            (Step::Failed(error), _) => failed(error),
+            (_, Some(Phase::Done(Some(error)))) => failed(error.clone()),
             _ => {
                 self.register(&key, query, waiter, now);
                 return Answer::Pending;

@@ -9,7 +9,11 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 
 use odradek_log::SegmentSpan;
-use odradek_model::{ObjectEntry, Offset, TieredObjects, TieredState, Timestamp, TopicIdPartition, TopicSettings};
+use odradek_model::{
+    ObjectEntry, ObjectName, Offset, Planted, TieredObjects, TieredState, Timestamp, TopicIdPartition, TopicSettings,
+};
+
+use crate::PlantedBug;
 
 /// The number of list entries that a leader keeps beyond the log start. They take less than 1 KiB for each partition, and
 /// steady retention reads the list only for every eighth object.
@@ -177,6 +181,8 @@ pub struct Retention {
     entries: Vec<ObjectEntry>,
     /// The generation and the offsets of objects that were given up and have no entries.
     given_up: (u32, Range<Offset>),
+    /// Objects that no readable list describes, as if they were one.
+    unlisted: Option<Box<ObjectEntry>>,
 }
 
 impl Retention {
@@ -200,6 +206,14 @@ impl Retention {
     /// Reports objects that were given up and that no list names. Their ages are unknown, so they expire with the next object.
     pub fn mark_given_up(&mut self, generation: u32, offsets: Range<Offset>) {
         self.given_up = (generation, offsets);
+    }
+
+    /// Reports that no readable list leads to `offset`. `group` is the last object of its group, with the largest timestamp of the
+    /// whole group. These objects expire together.
+    pub fn mark_unlisted(&mut self, offset: Offset, group: ObjectEntry) {
+        if !Planted::<PlantedBug>::default().has(PlantedBug::RetentionAwaitsLostList) {
+            self.unlisted = Some(Box::new(ObjectEntry { name: ObjectName { base: offset, ..group.name }, ..group }));
+        }
     }
 
     pub(crate) fn start(&self) -> Offset {
@@ -227,14 +241,20 @@ impl Retention {
                 let (generation, given_up) = &self.given_up;
                 let is_given_up = *generation == log.state.generation && given_up.contains(&self.start);
                 let offset = if is_given_up { given_up.end } else { self.start };
-                let Some(entry) = self.entry_at(objects, offset) else {
+                let has_expired = |entry: &ObjectEntry| {
+                    let later_bytes = bytes_through(&objects.head).saturating_sub(bytes_through(entry));
+                    limits.are_exceeded(retention_timestamp(entry), later_bytes.saturating_add(pending_bytes), now_ms)
+                };
+                let expired_group = self.unlisted.as_deref().copied().filter(|group| {
+                    let ObjectName { generation, base, end, .. } = group.name;
+                    generation == log.state.generation && (base..end).contains(&self.start) && has_expired(group)
+                });
+                let Some(entry) = self.entry_at(objects, offset).or(expired_group) else {
                     outcome.needs_entries_from = Some(self.start);
                     outcome.due_ms = limits.due_ms(objects.max_timestamp);
                     break;
                 };
-                let later_bytes = bytes_through(&objects.head).saturating_sub(bytes_through(&entry));
-                if !limits.are_exceeded(retention_timestamp(&entry), later_bytes.saturating_add(pending_bytes), now_ms)
-                {
+                if !has_expired(&entry) {
                     outcome.due_ms = limits.due_ms(retention_timestamp(&entry));
                     break;
                 }
@@ -273,7 +293,7 @@ impl Retention {
 
 #[cfg(test)]
 mod tests {
-    use odradek_model::{LogStart, ObjectName, TieredPhase, TopicId};
+    use odradek_model::{LogStart, TieredPhase, TopicId};
 
     use super::*;
 

@@ -292,6 +292,13 @@ happenings! {
         LastingFaultChecked,
         /// A broker reported work that the store kept refusing, with the store's message.
         RefusalReported,
+        /// A live object was missing or truncated permanently.
+        ObjectLost,
+        SubstituteUploaded,
+        /// A replica had records of a lost object, and has kept them or uploaded them again.
+        LastCopyChecked,
+        /// The last consumers had to read the substitutes of a lost object.
+        ObjectStaysLost,
         ProposalLost,
         /// A fetch below the local start got neither records nor an error.
         RemoteReadPending,
@@ -323,6 +330,8 @@ happenings! {
     TIERED_OPTIONAL {
         /// A leader replaced a chain that ended below its removal offset.
         ChainReplaced,
+        /// A replica had records of a lost object, but another fault or compaction may have destroyed them.
+        LastCopyExcused,
         /// The keys of a formerly compacted partition were not checked, because it may have lost records or tombstones.
         CompactedChainExcused,
         /// An object may have arrived after the cluster had forgotten its deleted topic.

@@ -268,6 +268,10 @@ pub enum ViolationKind {
     UploadsStuck,
     /// After the faults, a replica keeps segments that it should have deleted.
     LocalSegmentsKept,
+    /// A replica had records of a lost object, and has neither kept them nor uploaded them again.
+    LastCopyDeleted,
+    /// After the faults, retention does not pass a lost object.
+    RetentionStuck,
     /// A partition of a consumer with long pauses gets no records, although its leader and the store are healthy.
     SlowConsumerStarved,
     /// Switching tiered storage off has deleted records that an in-sync replica has on its volume.

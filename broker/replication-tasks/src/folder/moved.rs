@@ -6,16 +6,25 @@
 //! been restored from snapshots that are older than the move. So the broker only renames such a
 //! directory to `<former name>.<unique>-moved`. It deletes the directory once the partition's leader has shown that its
 //! log contains the directory's last record.
+//!
+//! The new replicas of a tiered partition have not copied the uploaded records. So its directory is always renamed, and also
+//! stays until these records are known to be in the bucket.
+use std::sync::Arc;
+
 use odradek_disk::DiskError;
-use odradek_log::{read_last_batch, read_topic_id};
+use odradek_log::{
+    Log, LogError, LogOptions, LogSettings, read_first_offset, read_last_batch, read_topic_id,
+    read_unreadable_objects_end,
+};
 use odradek_metadata::Image;
-use odradek_model::{BrokerId, Offset, TopicIdPartition};
+use odradek_model::{BrokerId, LeaderEpoch, Offset, Timestamp, TopicIdPartition, TopicSettings};
 use odradek_records::BatchHeader;
 use odradek_wire::ErrorCode;
 use odradek_wire::private::ReadReplicaResponse;
 
 use super::ReplicaFolder;
 use super::set_aside::{SetAsideDirectory, delete_set_aside, former_name};
+use crate::repair_source::SecureRequest;
 
 /// The directory of a replica that has moved away.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -26,12 +35,18 @@ pub struct MovedReplica {
     pub key: TopicIdPartition,
     /// `None` if damage hides the end of the log. No leader can prove then that it has all records.
     last_batch: Option<BatchHeader>,
+    /// The leader epoch after the move, if the replica followed its leader until then, so that the leader need not be asked.
+    pub proven_in: Option<LeaderEpoch>,
+    /// The base offset of the first segment.
+    first_offset: Offset,
+    /// See [`SecureRequest::damage_end`].
+    damage_end: Offset,
 }
 
 /// What has to happen next to the directory of a moved replica.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum MovedStep {
-    /// Its topic was deleted.
+    /// Its topic was deleted, or the move itself is the proof.
     Delete,
     /// Read from the partition's leader at this offset, and pass the response to [`MovedReplica::is_covered_by`].
     Ask(BrokerId, Offset),
@@ -42,11 +57,22 @@ pub enum MovedStep {
 impl MovedReplica {
     /// The next step according to the metadata.
     pub fn next_step(&self, image: &Image) -> MovedStep {
+        if let Some((epoch, partition)) = self.proven_in.zip(image.partition(self.key)) {
+            // An earlier image may lack uploads that the new replicas have skipped.
+            return if partition.leader_epoch >= epoch { MovedStep::Delete } else { MovedStep::Wait };
+        }
         match image.partition(self.key).map(|partition| partition.leader.zip(self.last_batch)) {
             Some(Some((leader, last))) => MovedStep::Ask(leader, last.last_offset()),
             None if image.deleted_topic_ids().any(|deleted| deleted == self.key.topic) => MovedStep::Delete,
             _ => MovedStep::Wait,
         }
+    }
+
+    /// The request that has to succeed before the directory is deleted, if its partition is tiered and has objects.
+    pub(crate) fn secure_request(&self, image: &Image) -> Option<SecureRequest> {
+        let state = image.tiered(self.key).filter(|state| state.phase.is_tiered() && state.objects.is_some())?;
+        let offsets = self.first_offset..self.last_batch.map_or(Offset::MAX, |last| last.next_offset());
+        Some(SecureRequest { key: self.key, state: Arc::clone(state), offsets, damage_end: self.damage_end, log: None })
     }
 
     /// Whether the leader's response proves that it has all records of the directory.
@@ -85,7 +111,7 @@ fn is_same_batch(own: &BatchHeader, other: &BatchHeader) -> bool {
 
 impl ReplicaFolder {
     /// The names of the directories of moved replicas that were found or renamed since the last call. Does no I/O.
-    pub fn take_moved(&self) -> Vec<String> {
+    pub fn take_moved(&self) -> Vec<(String, Option<LeaderEpoch>)> {
         std::mem::take(&mut self.moved.lock())
     }
 
@@ -93,12 +119,47 @@ impl ReplicaFolder {
     ///
     /// # Errors
     /// Fails if the directory cannot be read.
-    pub(crate) fn read_moved_replica(&self, name: &str) -> Result<Option<MovedReplica>, DiskError> {
+    pub(crate) fn read_moved_replica(
+        &self,
+        name: &str,
+        proven_in: Option<LeaderEpoch>,
+    ) -> Result<Option<MovedReplica>, DiskError> {
         let (disk, dir) = (self.disk.as_ref(), self.path.join(name));
         let at = former_name(name).and_then(|former| self.partition_named(former));
         let Some((at, topic)) = at.zip(read_topic_id(disk, &dir)?) else { return Ok(None) };
         let key = TopicIdPartition { topic, partition: at.partition };
-        Ok(Some(MovedReplica { name: name.to_owned(), key, last_batch: read_last_batch(disk, &dir)? }))
+        Ok(Some(MovedReplica {
+            name: name.to_owned(),
+            key,
+            last_batch: read_last_batch(disk, &dir)?,
+            proven_in,
+            first_offset: read_first_offset(disk, &dir)?.unwrap_or(Offset::MAX),
+            damage_end: read_unreadable_objects_end(disk, &dir).unwrap_or(Offset::MAX),
+        }))
+    }
+
+    /// Opens the log in the directory, so that records can be uploaded from it. Returns `None` if a person has deleted it.
+    ///
+    /// # Errors
+    /// Fails if the log cannot be recovered.
+    pub(crate) fn open_moved_log(&self, moved: &MovedReplica, now_ms: Timestamp) -> Result<Option<Log>, LogError> {
+        let dir = self.path.join(&moved.name);
+        if !self.disk.exists(&dir)? {
+            return Ok(None);
+        }
+        let options = LogOptions {
+            dir,
+            topic_id: moved.key.topic,
+            settings: LogSettings::new(&TopicSettings::default()),
+            had_clean_shutdown: false,
+            // The upload verifies each batch that it reads, so recovery only has to look at the last segment.
+            recovery_point: moved.last_batch.map_or(0, |last| last.base_offset),
+            log_start_offset: 0,
+            expected: None,
+            reserve: Some(Arc::clone(&self.reserve)),
+        };
+        let (log, _) = Log::open(Arc::clone(&self.disk), Arc::clone(&self.cache), options, now_ms, &mut |_| {})?;
+        Ok(Some(log))
     }
 
     /// Deletes the directory, unless a person has done that already.
@@ -135,21 +196,25 @@ mod tests {
         Batch::parse(batch).expect("valid").without_records().to_vec()
     }
 
+    fn moved_with(last_batch: BatchHeader) -> MovedReplica {
+        let (key, last_batch) = (TopicIdPartition { topic: TopicId::ZERO, partition: 0 }, Some(last_batch));
+        MovedReplica { name: String::new(), key, last_batch, proven_in: None, first_offset: 0, damage_end: 0 }
+    }
+
     fn is_covered(own: &[u8], records: Vec<u8>) -> bool {
         is_covered_with(own, records, ReadReplicaResponse::default())
     }
 
     fn is_covered_with(own: &[u8], records: Vec<u8>, mut response: ReadReplicaResponse) -> bool {
         let own = BatchHeader::parse(own).expect("valid");
-        let key = TopicIdPartition { topic: TopicId::ZERO, partition: 0 };
         (response.leader_epoch, response.records) = (own.partition_leader_epoch, records.into());
-        MovedReplica { name: String::new(), key, last_batch: Some(own) }.is_covered_by(&response)
+        moved_with(own).is_covered_by(&response)
     }
 
     #[test]
     fn only_the_same_batch_in_the_bucket_is_a_proof() {
-        let (own, key) = (batch(b"value", 1_000), TopicIdPartition { topic: TopicId::ZERO, partition: 0 });
-        let moved = MovedReplica { name: String::new(), key, last_batch: BatchHeader::parse(&own).ok() };
+        let own = batch(b"value", 1_000);
+        let moved = moved_with(BatchHeader::parse(&own).expect("valid"));
         assert!(moved.is_covered_by_upload(&own));
         assert!(!moved.is_covered_by_upload(&batch(b"other", 1_000)) && !moved.is_covered_by_upload(&[]));
     }

@@ -11,7 +11,7 @@ use std::path::{Path, PathBuf};
 use odradek_disk::DiskError;
 use odradek_log::{DELETED_SUFFIX, ReplicaIds, read_latest_leader_epoch, read_topic_id};
 use odradek_metadata::{Image, PartitionImage, TopicImage};
-use odradek_model::{BrokerId, TopicId, TopicIdPartition, TopicName, TopicPartition};
+use odradek_model::{BrokerId, LeaderEpoch, TopicId, TopicIdPartition, TopicName, TopicPartition};
 use uuid::Uuid;
 
 use super::ReplicaFolder;
@@ -144,7 +144,7 @@ impl ReplicaFolder {
         }
         let is_moved = |directory: &SetAsideDirectory| directory.name.ends_with(MOVED_SUFFIX);
         let (moved, kept): (Vec<_>, Vec<_>) = self.note_set_aside(kept)?.into_iter().partition(is_moved);
-        self.moved.lock().extend(moved.into_iter().map(|directory| directory.name));
+        self.moved.lock().extend(moved.into_iter().map(|directory| (directory.name, None)));
         if !kept.is_empty() {
             tracing::warn!(
                 directories = kept.len(),
@@ -225,7 +225,7 @@ impl ReplicaFolder {
         }
         let at = TopicPartition { topic: topic.name.clone(), partition: index };
         if id == Some(topic.id) {
-            return self.keep_as_moved([(at, unique)]).map(|()| None);
+            return self.keep_as_moved([(at, unique, None)]).map(|()| None);
         }
         let name = self.rename_to_set_aside(&at, "a new topic has its name, and its own topic is unknown", unique)?;
         self.sync()?;
@@ -233,17 +233,22 @@ impl ReplicaFolder {
     }
 
     /// Renames the directories of closed replicas that have moved away, each with a unique id, and passes them to
-    /// [`Self::take_moved`].
+    /// [`Self::take_moved`], with their [proofs](super::MovedReplica::proven_in).
     ///
     /// # Errors
     /// Fails if a directory cannot be renamed, or the data folder cannot be fsynced. The next start finds these
     /// directories.
-    pub fn keep_as_moved(&self, closed: impl IntoIterator<Item = (TopicPartition, Uuid)>) -> Result<(), DiskError> {
-        let renamed = closed.into_iter().map(|(at, unique)| self.rename_with_suffix(&at, unique, MOVED_SUFFIX));
-        let renamed = renamed.collect::<Result<Vec<_>, _>>()?;
+    pub fn keep_as_moved(
+        &self,
+        closed: impl IntoIterator<Item = (TopicPartition, Uuid, Option<LeaderEpoch>)>,
+    ) -> Result<(), DiskError> {
+        let mut renamed = Vec::new();
+        for (at, unique, proven_in) in closed {
+            renamed.push((self.rename_with_suffix(&at, unique, MOVED_SUFFIX)?, proven_in));
+        }
         self.sync()?;
-        let moved = self.note_set_aside(renamed)?;
-        self.moved.lock().extend(moved.into_iter().map(|directory| directory.name));
+        self.note_set_aside(renamed.iter().map(|(name, _)| name.clone()).collect())?;
+        self.moved.lock().extend(renamed);
         Ok(())
     }
 

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use odradek_log::{LeaderEpochs, LogError, LogReader, ReadError};
-use odradek_model::{LeaderEpoch, LocalStart, Offset, TieredState, Timestamp};
+use odradek_model::{LeaderEpoch, LocalStart, Offset, TieredState, Timestamp, TopicIdPartition};
 use odradek_partition::{
     DownloadJob, DownloadStep, DownloadedObject, FetchPlan, FollowError, HeadState, MaintenanceJob, Partition,
     PartitionEffect, RestoreError, RestoreJob, RestoreStep, TieredRestart,
@@ -12,6 +12,7 @@ use odradek_wire::ErrorCode;
 use odradek_wire::private::{ReadTieredStateResponse, TieredEpoch};
 
 use super::Replica;
+use crate::repair_source::{LocalLog, SecureRequest};
 use crate::worklists::PeriodicTask;
 
 /// Size limit of the producers for a follower. A response may have 64 MiB, and a log's epochs take less than 4 MiB.
@@ -47,6 +48,19 @@ pub struct TieredFacts {
     pub epochs: LeaderEpochs,
     /// A reader of the log as of these offsets. Its reads fail after a truncation.
     pub reader: LogReader,
+}
+
+impl TieredFacts {
+    /// The request to secure all local records of the replica with this key. Blocks.
+    pub fn secure_request(&self, key: TopicIdPartition) -> SecureRequest {
+        SecureRequest {
+            key,
+            state: Arc::clone(&self.state),
+            offsets: self.local_start.0..self.log_end,
+            damage_end: self.reader.unreadable_objects_end().unwrap_or(Offset::MAX),
+            log: Some(LocalLog { reader: self.reader.clone(), epochs: self.epochs.clone(), end: self.log_end }),
+        }
+    }
 }
 
 impl Replica {

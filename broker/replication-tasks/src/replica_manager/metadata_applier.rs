@@ -60,6 +60,23 @@ impl<'a, F> Applier<'a, F> {
     pub(super) fn for_retry(self) -> Self {
         Self { is_retry: true, ..self }
     }
+
+    /// Passes directories to the task for moved replicas. `is_proven` says that their logs agreed with their leaders.
+    fn rename_moved(&self, closed: &[Arc<Replica>], is_proven: bool) {
+        let manager = self.manager;
+        let partitions = closed.iter().map(|replica| {
+            manager.health.begin_step(VitalThread::MetadataPublisher);
+            let proven_in = self.image.partition(replica.key()).filter(|_| is_proven).map(|after| after.leader_epoch);
+            (
+                TopicPartition { topic: replica.topic.clone(), partition: replica.index },
+                manager.random.uuid(),
+                proven_in,
+            )
+        });
+        if let Err(error) = manager.replicas.folder.keep_as_moved(partitions) {
+            tracing::warn!(%error, "cannot rename the directory of a replica that has moved away; the next start retries");
+        }
+    }
 }
 
 impl<F: Fn()> MetadataApplier for Applier<'_, F> {
@@ -136,17 +153,17 @@ impl<F: Fn()> MetadataApplier for Applier<'_, F> {
     }
 
     fn keep_as_moved(&mut self, closed: Vec<Arc<Replica>>) {
-        let manager = self.manager;
-        let partitions = closed.iter().map(|replica| {
-            manager.health.begin_step(VitalThread::MetadataPublisher);
-            (TopicPartition { topic: replica.topic.clone(), partition: replica.index }, manager.random.uuid())
-        });
-        if let Err(error) = manager.replicas.folder.keep_as_moved(partitions) {
-            tracing::warn!(%error, "cannot rename the directory of a replica that has moved away; the next start retries");
-        }
+        self.rename_moved(&closed, false);
     }
 
     fn delete_folders(&mut self, closed: Vec<Arc<Replica>>) {
+        // The new replicas may have skipped uploaded records, whose objects have to be checked first.
+        let (uploaded, closed): (Vec<_>, Vec<_>) = closed.into_iter().partition(|replica| {
+            self.image.tiered(replica.key()).is_some_and(|state| state.phase.is_tiered() && state.objects.is_some())
+        });
+        if !uploaded.is_empty() {
+            self.rename_moved(&uploaded, true);
+        }
         let manager = self.manager;
         let folder = &manager.replicas.folder;
         let deleted = closed.iter().filter(|replica| self.image.topic_by_id(replica.key().topic).is_none());

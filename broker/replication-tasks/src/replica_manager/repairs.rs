@@ -35,7 +35,7 @@ impl ReplicaManager {
             replicas: Arc::clone(&self.replicas),
             replication: Arc::clone(&self.replication),
             list: Arc::clone(&self.repairs),
-            uploaded: Arc::clone(&self.uploaded),
+            uploaded: Arc::clone(&self.replicas.uploaded),
             metrics: Arc::clone(&self.metrics),
             health: Arc::clone(&self.health),
             replace_log,
@@ -43,8 +43,7 @@ impl ReplicaManager {
         let failure = &self.replica_context.failure;
         failure.spawn(&self.runtime, "scrubber", tasks.track_future(scrubber::run(scrubber, stopping.clone())));
         failure.spawn(&self.runtime, "repair of replicas", tasks.track_future(repair::run(repair, stopping.clone())));
-        let removal =
-            moved_replicas::run(Arc::clone(&self.replicas), Arc::clone(&self.replication), Arc::clone(&self.uploaded));
+        let removal = moved_replicas::run(Arc::clone(&self.replicas), Arc::clone(&self.replication));
         let stopping = stopping.clone();
         let removal = async move { stopping.run_until_cancelled(removal).await.unwrap_or_default() };
         failure.spawn(&self.runtime, "removal of moved replicas", tasks.track_future(removal));
@@ -52,7 +51,7 @@ impl ReplicaManager {
 
     /// Lets repairs read from the bucket. The source must not own this manager. Further calls have no effect.
     pub fn set_repair_source(&self, source: Arc<dyn RepairSource>) {
-        self.uploaded.set_source(source);
+        self.replicas.uploaded.set_source(source);
     }
 
     /// The replicas that are damaged or under repair, as of the last second. Does no I/O.

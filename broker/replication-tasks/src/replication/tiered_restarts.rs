@@ -3,30 +3,52 @@
 //!
 //! The leader may have to read a segment for its answer, so these requests run beside the fetchers. Nothing is retried here:
 //! until its log has restarted, a follower gets the same error after each back-off, which lists it again.
+//!
+//! A restart discards the old log, which may have the last copy of records whose objects are lost. So a follower with uploaded
+//! records first *secures* them. That needs the store, and therefore runs in a task for which empty followers do not wait.
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use odradek_log::EpochEntry;
-use odradek_model::{BrokerId, TopicIdPartition};
+use odradek_model::{BrokerId, Offset, TopicIdPartition};
 use odradek_partition::{FetchPlan, TieredRestart};
 use odradek_platform::threads::on_blocking_thread;
-use odradek_replication::PartitionRequest;
+use odradek_replication::{PartitionRequest, ReplicaTask};
 use odradek_wire::private::{ReadTieredStateRequest, ReadTieredStateResponse};
 use parking_lot::Mutex;
+use tokio::sync::Semaphore;
 
 use super::TaskContext;
 use super::ports::ReplicaClientError;
+use crate::replica::TieredFacts;
 
 /// Timeout of a request, within which a slow volume reads a segment of one gibibyte.
 const REQUEST_TIMEOUT: Duration = Duration::from_mins(1);
 
+/// The logs that are secured at a time, each with one request to the store in flight.
+const MAX_SECURING: usize = 4;
+
+/// How long a secured log may be discarded. Its follower asks again after a back-off of a second.
+const SECURED_FOR: Duration = Duration::from_secs(30);
+
 type RejectedFetches = BTreeMap<TopicIdPartition, FetchPlan>;
 
-/// The latest rejected fetch of each partition, by leader. A leader has an entry while its task runs, and that task has one
-/// request in flight.
-#[derive(Debug, Default)]
-pub(super) struct TieredRestarts(Mutex<BTreeMap<BrokerId, RejectedFetches>>);
+#[derive(Debug)]
+pub(super) struct TieredRestarts {
+    /// The latest rejected fetch of each partition, by leader. A leader has an entry while its task runs, and that task has one
+    /// request in flight.
+    by_leader: Mutex<BTreeMap<BrokerId, RejectedFetches>>,
+    /// The followers with a task that secures their logs, and the offset that it has reached once it has succeeded.
+    secured: Mutex<BTreeMap<TopicIdPartition, Option<Offset>>>,
+    turns: Semaphore,
+}
+
+impl Default for TieredRestarts {
+    fn default() -> Self {
+        Self { by_leader: Mutex::default(), secured: Mutex::default(), turns: Semaphore::new(MAX_SECURING) }
+    }
+}
 
 impl TieredRestarts {
     pub(super) fn add(
@@ -34,7 +56,7 @@ impl TieredRestarts {
         context: &TaskContext,
         PartitionRequest { key, plan }: PartitionRequest<FetchPlan>,
     ) {
-        let mut by_leader = self.0.lock();
+        let mut by_leader = self.by_leader.lock();
         let has_task = by_leader.contains_key(&plan.leader);
         by_leader.entry(plan.leader).or_default().insert(key, plan);
         drop(by_leader);
@@ -45,7 +67,7 @@ impl TieredRestarts {
 
     /// The next round for the task of a leader. The task has to end if there is none.
     fn take_round(&self, leader: BrokerId) -> Option<RejectedFetches> {
-        let mut by_leader = self.0.lock();
+        let mut by_leader = self.by_leader.lock();
         let round = by_leader.remove(&leader).filter(|round| !round.is_empty())?;
         by_leader.insert(leader, RejectedFetches::new());
         Some(round)
@@ -54,6 +76,9 @@ impl TieredRestarts {
     async fn run(self: Arc<Self>, context: TaskContext, leader: BrokerId) {
         while let Some(round) = self.take_round(leader) {
             for (key, plan) in round {
+                if !self.may_discard_log(&context, key) {
+                    continue;
+                }
                 let Some(asked) = context.stopping.run_until_cancelled(restart_log(&context, key, plan)).await else {
                     return;
                 };
@@ -66,6 +91,56 @@ impl TieredRestarts {
             }
         }
     }
+
+    /// Whether the follower's log has no uploaded records, or has just been secured. Otherwise starts to secure it.
+    fn may_discard_log(self: &Arc<Self>, context: &TaskContext, key: TopicIdPartition) -> bool {
+        let Some(facts) = facts_of(context, key) else { return false };
+        let (state, end) = (&facts.state, facts.log_end.min(facts.state.tiered_end()));
+        let first = facts.local_start.0.max(state.log_start.0);
+        // Without a switch, the leader has deleted only uploaded records. So this broker's metadata lacks their commit.
+        if state.generation == 1 && first.max(end) < facts.log_end {
+            return false;
+        }
+        if first >= end {
+            return true;
+        }
+        let mut secured = self.secured.lock();
+        if let Some(reached) = secured.get(&key) {
+            return reached.is_some_and(|reached| reached >= end);
+        }
+        secured.insert(key, None);
+        drop(secured);
+        let (task, stopping) = (Arc::clone(self).secure_log(context.clone(), key), context.stopping.clone());
+        context.spawn("securing of a follower's log", async move {
+            stopping.run_until_cancelled(Box::pin(task)).await.unwrap_or_default();
+        });
+        false
+    }
+
+    async fn secure_log(self: Arc<Self>, context: TaskContext, key: TopicIdPartition) {
+        let turn = self.turns.acquire().await.expect("the semaphore is never closed");
+        let reached = secure(&context, key).await;
+        drop(turn);
+        if reached.is_some() {
+            self.secured.lock().insert(key, reached);
+            tokio::time::sleep(SECURED_FOR).await;
+        }
+        self.secured.lock().remove(&key);
+    }
+}
+
+fn facts_of(context: &TaskContext, key: TopicIdPartition) -> Option<TieredFacts> {
+    context.replicas.upgrade()?.replica(key)?.tiered_facts()
+}
+
+/// Returns the offset below which the bucket has the follower's records, unless the log has to be kept.
+async fn secure(context: &TaskContext, key: TopicIdPartition) -> Option<Offset> {
+    let (facts, uploaded) = (facts_of(context, key)?, Arc::clone(&context.replicas.upgrade()?.uploaded));
+    let end = facts.log_end.min(facts.state.tiered_end());
+    let request = on_blocking_thread(move || facts.secure_request(key)).await;
+    let Err(error) = uploaded.secure(request).await else { return Some(end) };
+    context.replicas.upgrade()?.explain_stall(key, ReplicaTask::Replication, &error);
+    None
 }
 
 /// Fails if the leader does not respond.

@@ -29,6 +29,7 @@ use super::parallel::{MAX_PARALLEL, in_parallel};
 use super::window::ReadWindow;
 use crate::bucket::{Bucket, RemoteError};
 use crate::chain::{self, UnusableList};
+use crate::fallback;
 use crate::restore::producers_of;
 
 /// Further losses are only counted. This keeps the report about an emptied bucket below a megabyte.
@@ -322,7 +323,10 @@ impl<'a> Walk<'a> {
         offset: Offset,
         unusable: UnusableList,
     ) -> Result<Checked, RemoteError> {
-        let (source, UnusableList { owner, error }) = (self.source, unusable);
+        if let Some(entry) = self.visit_fallbacks(partition, offset..offset + 1).await? {
+            return Ok(Checked::Intact(entry));
+        }
+        let (source, UnusableList { owner, error, .. }) = (self.source, unusable);
         let name = source.with_retries(|| chain::rewind_over_given_up(source, partition.key, owner, offset)).await?;
         if name.end <= offset {
             return Err(error);
@@ -351,10 +355,33 @@ impl<'a> Walk<'a> {
             self.give_up(key, name).await?;
             return Ok(Checked::GivenUp(name));
         }
+        if let Some(entry) = self.visit_fallbacks(partition, name.base..name.end).await? {
+            return Ok(Checked::Intact(entry));
+        }
         if matches!(error, RemoteError::Missing { .. }) {
             self.add_missing(key, name);
         }
         self.lose_object(partition, name, error.to_string()).await
+    }
+
+    /// Checks and copies the [fallbacks](fallback) for these offsets of a tiered partition. Returns the last one if they leave no
+    /// offset out.
+    async fn visit_fallbacks(
+        &self,
+        partition: &PartitionChain,
+        offsets: Range<Offset>,
+    ) -> Result<Option<ObjectEntry>, RemoteError> {
+        let (source, key, state) = (self.source, partition.key, &*partition.state);
+        let (mut next, mut last) = (offsets.start.max(state.log_start.0), None);
+        while next < offsets.end && state.phase.is_tiered() {
+            last = source.with_retries(|| Box::pin(fallback::find(source, key, state, next))).await?;
+            let Some(entry) = last else { break };
+            if fallback::if_readable(Box::pin(self.check_and_copy(partition, &entry)).await)?.is_none() {
+                return Ok(None);
+            }
+            next = entry.name.end;
+        }
+        Ok(last)
     }
 
     async fn lose_object(

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use odradek_metadata::{AlterBackup, AlterBucket, MAX_FORGOTTEN_TOPICS};
-use odradek_model::{ObjectName, TieredPhase, TopicIdPartition};
+use odradek_model::{ObjectName, Offset, TieredPhase, TopicIdPartition};
 use odradek_tiering::PlantedBug;
 use odradek_tiering::bucket_manager::{Evidence, Findings, FullScan, Problem, RoundPlan, ScanStep, is_expired};
 use odradek_tiering::keys::{ParsedKey, object_key, parse_key, snapshot_key};
@@ -17,6 +17,7 @@ use super::requests::{Listing, alter_backup_fully, execute};
 use super::snapshots::{Uploaded, list_and_check};
 use super::{BucketManager, ManagerError, Term};
 use crate::bucket::{ListedKey, RemoteError};
+use crate::fallback;
 
 /// What the status says that the controller cannot do.
 pub(super) const WORK: &str = "delete unneeded objects";
@@ -126,13 +127,19 @@ impl Round<'_> {
                             self.take_step(key, step).await?;
                         }
                     }
+                    ParsedKey::Substitute(key, _) => {
+                        self.findings.add_if_unknown(&parts.metadata.image(), key);
+                        scan.note_occupied(key.topic);
+                    }
                     ParsedKey::Unknown => self.findings.add_unknown_key(&listed.key),
                     ParsedKey::Snapshot(_) | ParsedKey::Probe => {}
                 }
             }
         }
         for (key, head) in scan.missing_heads() {
-            self.report(key, head, Problem::Missing);
+            if !self.is_replaced(key, scan.listed_end(key).unwrap_or(0)).await {
+                self.report(key, head, Problem::Missing);
+            }
         }
         for (key, generation) in std::mem::take(&mut self.broken_backups) {
             self.manager.check_term(self.term)?;
@@ -149,6 +156,16 @@ impl Round<'_> {
     async fn take_step(&mut self, key: TopicIdPartition, step: ScanStep) -> Result<(), ManagerError> {
         let state = self.evidence.state(key).expect("the scan returns steps only for the partitions of its evidence");
         let chain = LiveChain { manager: self.manager, key, state };
+        let lost_from = match step {
+            ScanStep::Report(name, _) => Some(name.base),
+            ScanStep::ReportHole(offset) => Some(offset),
+            ScanStep::Examine { .. } => None,
+        };
+        if let Some(offset) = lost_from
+            && self.is_replaced(key, offset).await
+        {
+            return Ok(());
+        }
         match step {
             ScanStep::Report(name, problem) => self.report(key, name, problem),
             ScanStep::ReportHole(offset) => match chain.entry_at(offset).await {
@@ -168,6 +185,13 @@ impl Round<'_> {
             },
         }
         Ok(())
+    }
+
+    /// Whether replicas have uploaded substitutes for the unreadable objects from `offset` on.
+    async fn is_replaced(&self, key: TopicIdPartition, offset: Offset) -> bool {
+        let Some(state) = self.evidence.state(key).filter(|state| state.phase.is_tiered()) else { return false };
+        let (bucket, offset) = (&*self.manager.parts.bucket, offset.max(state.log_start.0));
+        bucket.with_retries(|| Box::pin(fallback::is_loss_replaced(bucket, key, state, offset))).await == Ok(true)
     }
 
     fn report(&mut self, key: TopicIdPartition, name: ObjectName, problem: Problem) {

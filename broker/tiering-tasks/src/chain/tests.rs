@@ -9,10 +9,12 @@ use odradek_model::{ClusterId, LogStart, TieredObjects, TieredPhase, Timestamp};
 use odradek_objects::{MemoryStore, StoreErrorKind, StoreFaults};
 use odradek_platform::clock::Clock;
 use odradek_records::{BatchBuilder, BatchOptions};
+use odradek_tiering::substitute::{SUBSTITUTE_EPOCH, substitute_id};
 use odradek_tiering::{FooterState, ObjectBuilder};
 use tokio::time::sleep;
 
 use super::*;
+use crate::fallback;
 use crate::test_platform::Platform;
 
 pub(crate) const KEY: TopicIdPartition = TopicIdPartition { topic: TopicId::ZERO, partition: 0 };
@@ -73,6 +75,20 @@ impl Chain {
         let (head, oldest) = (*self.entries.last().unwrap(), self.entries[0]);
         let objects = Some(TieredObjects { head, oldest, end_epoch: 1, max_timestamp: 99, is_adopted: false });
         TieredState { phase: TieredPhase::Active, generation: 1, version: 0, log_start: LogStart(log_start), objects }
+    }
+
+    /// Stores an object that belongs to no chain, with one batch.
+    fn insert_stray(&self, name: ObjectName, batch_offset: Offset, end_epoch: i32) {
+        let mut builder = ObjectBuilder::new(1, 0);
+        builder.push(&batch(batch_offset)).unwrap();
+        let (topic_name, producers, epochs, aborted) = (String::new(), Bytes::new(), Vec::new(), Vec::new());
+        let state = FooterState { topic_name, log_start: LogStart(0), end_epoch, producers, epochs, aborted };
+        let (object, _) = builder.finish(KEY, name, &ObjectList::new(2), state, 0).unwrap();
+        self.store.insert(&format!("c/{}", object_key(KEY, &name)), object);
+    }
+
+    async fn fallback_at(&self, offset: Offset) -> Option<ObjectName> {
+        fallback::find(&self.bucket, KEY, &self.state(0), offset).await.unwrap().map(|entry| entry.name)
     }
 
     async fn entries_from(&self, mut offset: Offset) -> Result<Vec<ObjectEntry>, RemoteError> {
@@ -163,6 +179,37 @@ async fn uploads_continue_after_several_losses_and_restored_objects_are_found_ag
     assert!(matches!(chain.entries_from(0).await, Err(RemoteError::Damaged { key, .. }) if key == chain.key(3)));
     chain.store.insert(&chain.key(3), predecessor);
     assert_eq!(chain.entries_from(0).await.unwrap(), chain.entries);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_substitute_from_a_copy_of_the_cluster_is_ignored() {
+    let chain = Chain::new(5);
+    chain.store.remove(&chain.key(1));
+    let lost = chain.entries[1].name;
+    let [foreign, own] = [ObjectName { id: u64::MAX, ..lost }, lost].map(|name| ObjectName {
+        leader_epoch: SUBSTITUTE_EPOCH,
+        id: substitute_id(&name, 7),
+        previous: 0,
+        ..name
+    });
+    chain.insert_stray(foreign, 1000, 1);
+    assert_eq!(chain.fallback_at(1000).await, None);
+    assert_eq!(fallback::is_loss_replaced(&chain.bucket, KEY, &chain.state(0), 1000).await, Ok(false));
+    chain.insert_stray(own, 1000, 1);
+    assert_eq!(chain.fallback_at(1000).await, Some(own));
+    assert_eq!(fallback::is_loss_replaced(&chain.bucket, KEY, &chain.state(0), 1000).await, Ok(true));
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_object_that_no_list_names_is_read_only_with_the_chains_epoch_and_without_a_rival() {
+    let chain = Chain::new(5);
+    chain.store.remove(&chain.key(3));
+    chain.store.remove(&chain.key(4));
+    let intact = chain.entries[1].name;
+    chain.insert_stray(ObjectName { end: 1006, id: 50, previous: 0, ..intact }, 1004, 0);
+    assert_eq!(chain.fallback_at(1000).await, Some(intact));
+    chain.insert_stray(ObjectName { end: 1005, id: 51, previous: 0, ..intact }, 1003, 1);
+    assert_eq!(chain.fallback_at(1000).await, None);
 }
 
 #[tokio::test(start_paused = true)]

@@ -1,29 +1,24 @@
 // SPDX-License-Identifier: Apache-2.0
 //! Keeps local records unless their objects are readable, since they may be the last copy.
 //!
-//! Just before a replica deletes uploaded segments, it *confirms* their objects by reading the footers. So each replica finds
-//! a lost object by itself. A footer does not show a damaged block, so the log also stores up to which offset this broker has
+//! Just before a replica deletes uploaded segments, it *confirms* their objects with the [safeguard](crate::safeguard). So each
+//! replica finds a lost object by itself, and uploads its records again.
+//! A footer does not show a damaged block, so the log also stores up to which offset this broker has
 //! seen unreadable objects. Below that offset, a confirmation reads whole objects.
 //!
-//! The broker reads an unreadable object again after each back-off, which also keeps the alert raised. Local deletion continues
-//! once the object has been restored or given up, or its records have been deleted.
+//! The broker tries that again after each back-off, which also keeps the alert raised. Local deletion continues once the object
+//! has a substitute, has been restored or given up, or its records have been deleted.
 use std::ops::Range;
 use std::sync::Arc;
 
 use odradek_log::SegmentSpan;
-use odradek_model::{MonotonicTime, ObjectEntry, Offset, TieredState, TopicIdPartition};
+use odradek_model::{MonotonicTime, Offset, TopicIdPartition};
 use odradek_platform::threads::finished;
-use odradek_records::Batches;
-use odradek_replication_tasks::TieredFacts;
+use odradek_replication_tasks::{SecureRequest, TieredFacts};
 use odradek_tiering::retention::segments_from;
 
 use super::outcomes::{JobResult, Outcome};
 use super::{Confirmation, Scheduler, Tracked};
-use crate::bucket::{Bucket, RemoteError};
-use crate::chain;
-
-/// The size of one read of an object. A larger block is read alone.
-const READ_BYTES: usize = 1 << 20;
 
 /// How long a confirmation stays valid. The deletion normally follows at once, but may have to wait for its turn.
 const CONFIRMATION_EXPIRY_MS: i64 = 60_000;
@@ -41,7 +36,7 @@ impl Scheduler {
             let kept = self.tracked.entry(key).or_default().last_copies.get_or_insert_with(|| {
                 tracing::warn!(
                     topic = %replica.topic, partition = replica.index, ?offsets,
-                    "keeping the local copy of an unreadable object; the volume grows until the object is restored"
+                    "keeping the local copy of an unreadable object; the volume grows until it is uploaded again"
                 );
                 offsets.clone()
             });
@@ -61,13 +56,13 @@ impl Scheduler {
         tracked.last_copies = tracked.last_copies.take().and_then(|offsets| local_part(offsets, facts));
         let Some(kept) = self.queues.object_checks.admit(key, tracked.last_copies.clone(), now) else { return };
         let Range { start, end } = kept;
-        let (context, state, reader) = (Arc::clone(&self.context), Arc::clone(&facts.state), facts.reader.clone());
+        let (context, reader) = (Arc::clone(&self.context), facts.reader.clone());
+        let request = SecureRequest { offsets: start..start + 1, damage_end: Offset::MAX, ..facts.secure_request(key) };
         self.start(async move {
             if let Err(error) = finished(context.run_blocking(move || reader.raise_unreadable_objects_end(end))).await {
                 tracing::warn!(%error, "cannot store the offset of an unreadable object for the next start; retrying");
             }
-            let first_record = Range { start, end: start + 1 };
-            let end = Box::pin(readable_end(&context.bucket, key, &state, first_record, Offset::MAX)).await;
+            let end = context.safeguard.secure_prefix(&request).await;
             Outcome::of(key, JobResult::ObjectChecked { readable: start..end })
         });
     }
@@ -96,11 +91,10 @@ impl Scheduler {
                 bytes >= CONFIRMATION_BYTES
             });
             let up_to = last.map_or(wanted, |segment| segment.end.min(wanted));
-            let damage_end = facts.reader.unreadable_objects_end().unwrap_or(Offset::MAX);
-            let (context, state) = (Arc::clone(&self.context), Arc::clone(&facts.state));
+            let request = SecureRequest { offsets: from..up_to, ..facts.secure_request(key) };
+            let context = Arc::clone(&self.context);
             self.start(async move {
-                let end =
-                    Box::pin(readable_end(&context.bucket, key, &state, from..up_to, damage_end)).await.min(up_to);
+                let end = context.safeguard.secure_prefix(&request).await.min(up_to);
                 let confirmation = Confirmation { generation, end, at: context.replicas.clock.monotonic() };
                 Outcome::of(key, JobResult::Confirmed((end > from).then_some(confirmation)))
             });
@@ -117,50 +111,4 @@ fn local_part(offsets: Range<Offset>, facts: &TieredFacts) -> Option<Range<Offse
     let start = offsets.start.max(facts.local_start.0).max(facts.state.log_start.0);
     let end = offsets.end.min(facts.state.tiered_end());
     (start < end && facts.state.phase.is_tiered()).then_some(start..end)
-}
-
-/// Reads the footers of the objects with these offsets, and their batches below `damage_end`. Stops at the first failure, and
-/// reports it. Returns the end of the last readable object, or the first offset if there is none.
-async fn readable_end(
-    bucket: &Bucket,
-    key: TopicIdPartition,
-    state: &TieredState,
-    offsets: Range<Offset>,
-    damage_end: Offset,
-) -> Offset {
-    let (mut next, mut entries) = (offsets.start, Vec::<ObjectEntry>::new().into_iter());
-    while next < offsets.end {
-        if entries.as_slice().is_empty() {
-            let found = chain::entries_from(bucket, key, state, next).await;
-            let Ok((start, found)) = found.inspect_err(|error| bucket.report_unreadable(error)) else { break };
-            (next, entries) = (start, found.into_iter());
-        }
-        let Some(entry) = entries.next().filter(|_| next < offsets.end) else { break };
-        if let Err(error) = verify_object(bucket, key, &entry, next..damage_end).await {
-            bucket.report_unreadable(&error);
-            break;
-        }
-        next = entry.name.end;
-    }
-    next
-}
-
-/// Reads the footer of an object, and its batches within `offsets`. An object that was given up passes.
-async fn verify_object(
-    bucket: &Bucket,
-    key: TopicIdPartition,
-    entry: &ObjectEntry,
-    offsets: Range<Offset>,
-) -> Result<(), RemoteError> {
-    let ObjectEntry { name, size, .. } = *entry;
-    if chain::read_footer_unless_given_up(bucket, key, name, size).await?.is_none() {
-        return Ok(());
-    }
-    let mut offset = offsets.start;
-    while offset < name.end.min(offsets.end) {
-        let batches = chain::read_batches(bucket, key, name, size, offset, READ_BYTES).await?;
-        let last = Batches::new(&batches).map_while(Result::ok).last();
-        offset = last.map_or(name.end, |batch| batch.header.next_offset());
-    }
-    Ok(())
 }

@@ -41,6 +41,12 @@ pub(super) enum JobResult {
         /// The entries begin at this offset. The objects between `offset` and it were given up.
         entries: Option<(Offset, Vec<ObjectEntry>)>,
     },
+    /// No readable list leads to the offset.
+    ListLost {
+        epoch: LeaderEpoch,
+        offset: Offset,
+        group: ObjectEntry,
+    },
     Inquired {
         epoch: LeaderEpoch,
         missing: MissingRecords,
@@ -101,6 +107,12 @@ impl Scheduler {
                     known.leader.retention.add_entries(&state, from, entries)
                 });
                 self.queues.list_reads.finish(key, is_added, now);
+            }
+            JobResult::ListLost { epoch, offset, group } => {
+                if let Some(known) = self.leadership(key, epoch) {
+                    known.leader.retention.mark_unlisted(offset, group);
+                }
+                self.queues.list_reads.finish(key, false, now);
             }
             JobResult::Inquired { epoch, missing, verdict } => {
                 let gives_up = self.leadership(key, epoch).is_some_and(|known| known.leader.conclude(missing, verdict));

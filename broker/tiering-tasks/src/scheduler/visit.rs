@@ -16,7 +16,7 @@ use super::outcomes::{JobResult, Outcome};
 use super::{Leadership, Scheduler, Tracked};
 use crate::context::Backlog;
 use crate::uploads::Build;
-use crate::{chain, inquiry, restore};
+use crate::{chain, fallback, inquiry, restore};
 
 /// A replica as one visit sees it.
 pub(super) struct Visit {
@@ -215,6 +215,11 @@ impl Scheduler {
             self.start(async move {
                 let entries = chain::entries_from(&bucket, key, &state, offset).await;
                 let entries = entries.inspect_err(|error| bucket.report_unreadable(error)).ok();
+                if entries.is_none()
+                    && let Ok(Some(group)) = Box::pin(fallback::find_unlisted_group(&bucket, key, &state, offset)).await
+                {
+                    return Outcome::of(key, JobResult::ListLost { epoch, offset, group });
+                }
                 Outcome::of(key, JobResult::ListRead { epoch, state, offset, entries })
             });
         }

@@ -66,7 +66,7 @@ impl Evidence {
     /// Whether the key alone proves that an object or a snapshot may be deleted.
     pub fn is_expired(&self, key: &ParsedKey) -> bool {
         match key {
-            ParsedKey::Object(key, name) => match self.state(*key) {
+            ParsedKey::Object(key, name) | ParsedKey::Substitute(key, name) => match self.state(*key) {
                 Some(state) => is_expired(state, name),
                 None => self.deleted_topics.contains_key(&key.topic),
             },

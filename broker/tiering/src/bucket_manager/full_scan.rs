@@ -54,9 +54,7 @@ impl<'a> FullScan<'a> {
     /// Takes the next object of the listing, even if it has expired.
     pub fn visit(&mut self, key: TopicIdPartition, name: ObjectName, size: u64) -> Vec<ScanStep> {
         let mut steps = Vec::new();
-        if self.evidence.deleted_topics.contains_key(&key.topic) {
-            self.occupied.insert(key.topic);
-        }
+        self.note_occupied(key.topic);
         let Some((state, leader_epoch)) = self.evidence.partitions.get(&key) else { return steps };
         // An object above the tiered end may have been committed since the snapshot.
         let Some(objects) = state.objects.filter(|_| !is_expired(state, &name) && name.end <= state.tiered_end())
@@ -92,6 +90,18 @@ impl<'a> FullScan<'a> {
             self.cursors.insert(key, Cursor { name, size, is_examined });
         }
         steps
+    }
+
+    /// Notes that the listing has an object or a substitute of this topic.
+    pub fn note_occupied(&mut self, topic: TopicId) {
+        if self.evidence.deleted_topics.contains_key(&topic) {
+            self.occupied.insert(topic);
+        }
+    }
+
+    /// The highest end among the listed objects of a partition's chain.
+    pub fn listed_end(&self, key: TopicIdPartition) -> Option<Offset> {
+        self.cursors.get(&key).map(|last| last.name.end)
     }
 
     /// After the last page: the heads that the listing lacks.

@@ -46,14 +46,19 @@ impl Query {
         self.state.objects.as_ref().expect("only a partition with objects is read remotely")
     }
 
-    pub(super) fn chain(&self) -> ChainId {
-        let TieredObjects { head, is_adopted, .. } = self.objects();
-        ChainId {
-            key: self.key,
-            generation: head.name.generation,
-            adopted_head: if *is_adopted { head.name.id } else { 0 },
-            epoch_steps: head.name.leader_epoch / PARTITION_EPOCH_JUMP,
-        }
+    /// The chain that the query reads.
+    pub fn chain(&self) -> ChainId {
+        ChainId::of(self.key, self.objects())
+    }
+
+    /// The same question about a single object outside the chain, which contains the first offset.
+    #[must_use]
+    pub fn within(&self, entry: ObjectEntry) -> Self {
+        // Like an adopted head, the object gets an id of its own in the cache, since it overlaps other objects.
+        let (max_timestamp, is_adopted) = (entry.max_timestamp, true);
+        let objects = TieredObjects { head: entry, oldest: entry, max_timestamp, is_adopted, ..*self.objects() };
+        let state = Arc::new(TieredState { objects: Some(objects), ..*self.state });
+        Self { state, offsets: self.offsets.start..self.offsets.end.min(entry.name.end), ..self.clone() }
     }
 }
 
@@ -63,11 +68,28 @@ impl Query {
 /// An adoption must change it, because it can replace objects within a generation. The adopted head is marked as such, and
 /// all later heads have a much higher leader epoch.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub(super) struct ChainId {
+pub struct ChainId {
     pub(super) key: TopicIdPartition,
     generation: u32,
     adopted_head: u64,
     epoch_steps: i32,
+}
+
+impl ChainId {
+    /// The id of the chain with these objects.
+    pub fn of(key: TopicIdPartition, TieredObjects { head, is_adopted, .. }: &TieredObjects) -> Self {
+        Self {
+            key,
+            generation: head.name.generation,
+            adopted_head: if *is_adopted { head.name.id } else { 0 },
+            epoch_steps: head.name.leader_epoch / PARTITION_EPOCH_JUMP,
+        }
+    }
+
+    /// The partition of the chain.
+    pub fn partition(&self) -> TopicIdPartition {
+        self.key
+    }
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]

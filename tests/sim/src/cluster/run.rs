@@ -90,6 +90,7 @@ impl World {
         self.run_until(self.sim.faults_end);
         self.administrator().stop();
         self.end_faults();
+        self.outlast_lost_objects();
         self.recover();
         if self.profile.queue.is_some() {
             self.drain_queue(self.may_have_open_transactions());

@@ -21,6 +21,8 @@ pub(super) use self::limits::{Link, REFUSAL_MESSAGE, Refusal};
 pub(super) enum StoreEvent {
     PutSent(String, Bytes),
     DeleteSent(Vec<String>),
+    /// A read of all of an object, which is how a broker asks for the footer of a small one.
+    FooterReadSent(String),
     /// A request that its broker has given up gets no response.
     Responded {
         operation: Operation,
@@ -33,6 +35,7 @@ impl fmt::Display for StoreEvent {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::PutSent(key, content) => write!(f, "sends put of {}, {} bytes", describe_key(key), content.len()),
+            Self::FooterReadSent(key) => write!(f, "asks for the footer of {}", describe_key(key)),
             Self::DeleteSent(keys) => {
                 let keys: Vec<_> = keys.iter().map(|key| describe_key(key)).collect();
                 write!(f, "sends delete of {}", keys.join("; "))
@@ -67,6 +70,9 @@ pub(super) fn describe_object(name: &ObjectName) -> String {
 pub(super) fn describe_key(key: &str) -> String {
     match parse_full_key(key) {
         ParsedKey::Object(key, name) => format!("{} {}", describe_partition(key), describe_object(&name)),
+        ParsedKey::Substitute(key, name) => {
+            format!("{} substitute {}..{} ({:08x})", describe_partition(key), name.base, name.end, name.id as u32)
+        }
         ParsedKey::Snapshot(name) => format!("snapshot {}", name.number),
         ParsedKey::Probe | ParsedKey::Unknown => key.to_owned(),
     }
@@ -110,13 +116,13 @@ impl StoreClient {
         })
     }
 
-    fn download<'a>(&'a self, key: &'a str, request: StoreFuture<'a, Bytes>) -> StoreFuture<'a, Bytes> {
+    fn download<'a>(&'a self, key: &'a str, sent: Option<StoreEvent>, request: StoreFuture<'a, Bytes>) -> StoreFuture<'a, Bytes> {
         let limited = async move {
             let content = self.unless_refused(Operation::Get, key, request).await?;
             transfer(&self.limits.downlink, content.len()).await;
             Ok(content)
         };
-        observed(None, Operation::Get, key, Box::pin(limited))
+        observed(sent, Operation::Get, key, Box::pin(limited))
     }
 }
 
@@ -157,11 +163,13 @@ impl ObjectStore for StoreClient {
     }
 
     fn get_range<'a>(&'a self, key: &'a str, range: Range<u64>) -> StoreFuture<'a, Bytes> {
-        self.download(key, self.reads.get_range(key, range))
+        let is_whole = self.reads.object(key).is_some_and(|content| range == (0..content.len() as u64));
+        let sent = is_whole.then(|| StoreEvent::FooterReadSent(key.to_owned()));
+        self.download(key, sent, self.reads.get_range(key, range))
     }
 
     fn get<'a>(&'a self, key: &'a str, max_bytes: usize) -> StoreFuture<'a, Bytes> {
-        self.download(key, self.reads.get(key, max_bytes))
+        self.download(key, None, self.reads.get(key, max_bytes))
     }
 
     fn list<'a>(

@@ -8,10 +8,7 @@ use odradek_server::planted::PlantedBug as ServerBug;
 use odradek_sim::Happening;
 use odradek_sim::ViolationKind::{
     AdoptionIncomplete, DeletedBeforeUpload, FalseOutOfRange, FormerLeaderCommitted, HeadBelowRemovalOffset, JobLost,
-    LeaderBelowTieredEnd, LiveObjectDeleted, LiveObjectMissing, LogStartRoseWithoutReason, ObjectDeletedEarly,
-    ProducerStateLost, SilentStall, SlowConsumerStarved, SnapshotIncomplete, StoreLinkWasted,
-    SwitchDeletedLocalRecords, TieredOutcomeDiffers, TieredRecordsDiffer, TieredStateWentBack, TieredTransactionOpen,
-    UnprovenOrphanDeleted, UploadedRecordUnreadable, UploadsStuck, WrongQueueCounts,
+    LeaderBelowTieredEnd, LiveObjectDeleted, LiveObjectMissing, LogStartRoseWithoutReason, ObjectDeletedEarly, ProducerStateLost, SilentStall, SlowConsumerStarved, SnapshotIncomplete, StoreLinkWasted, SwitchDeletedLocalRecords, TieredOutcomeDiffers, TieredRecordsDiffer, TieredStateWentBack, TieredTransactionOpen, UnprovenOrphanDeleted, UploadedRecordUnreadable, UploadsStuck, WrongQueueCounts, LastCopyDeleted, RetentionStuck,
 };
 use odradek_sim::cluster::Emphasis::{Calm, Churn, Elections};
 use odradek_sim::cluster::Planted::{Controller, Partition, Server, Tiering};
@@ -28,8 +25,9 @@ const SEEDS_VARIABLE: &str = "ODRADEK_TIERED_SEEDS";
 const SEEDS: u64 = 14;
 
 /// Each exemption, the check that it replaces, and its highest share of both in per cent.
-const EXEMPTIONS: [(Happening, Happening, u64); 7] = [
+const EXEMPTIONS: [(Happening, Happening, u64); 8] = [
     (Happening::LastingFaultExcused, Happening::LastingFaultChecked, 20),
+    (Happening::LastCopyExcused, Happening::LastCopyChecked, 60),
     (Happening::AdoptionExcused, Happening::ChainAdopted, 5),
     (Happening::OrphanKept, Happening::LiveObjectAtEnd, 10),
     (Happening::LateObjectKept, Happening::ObjectOfDeletedTopicRemoved, 20),
@@ -78,6 +76,12 @@ fn a_lasting_partial_fault_of_the_store_stops_no_other_work_and_is_reported() {
     let expected = [Happening::LastingFaultChecked, Happening::RefusalReported, Happening::SlowUplinkUsed];
     let profile_of = |seed| with_lasting_fault(seed, PartialFault::ALL[seed as usize % PartialFault::ALL.len()]);
     check_all(("ODRADEK_LASTING_FAULT_SEEDS", PartialFault::ALL.len() as u64), profile_of, run, &[&expected]);
+}
+
+#[test]
+fn records_of_lost_objects_are_uploaded_again_before_their_replicas_move() {
+    let expected = [Happening::SubstituteUploaded, Happening::LastCopyChecked, Happening::ObjectStaysLost];
+    check_all(("ODRADEK_LOST_OBJECT_SEEDS", 3), with_lost_objects, run, &[&expected]);
 }
 
 /// A history in which only the network and the store fail, and nothing deletes records. `adjust` adds what a bug needs.
@@ -146,6 +150,24 @@ fn with_new_replicas(seed: u64) -> Profile {
 /// New replicas begin at the tiered end, while the others keep some uploaded records.
 fn with_switches(seed: u64) -> Profile {
     quiet(seed, Switches, Churn, |tiered| TieredProfile { local_retention: LocalRetention::Bytes(6_000), ..tiered })
+}
+
+/// Only moves delete local records.
+fn with_lost_objects(seed: u64) -> Profile {
+    let adjust =
+        |tiered| TieredProfile { loses_objects: true, local_retention: LocalRetention::Millis(600_000), ..tiered };
+    quiet(seed, if seed.is_multiple_of(2) { Records } else { Transactions }, Churn, adjust)
+}
+
+fn with_lost_lists(seed: u64) -> Profile {
+    let adjust = |tiered| TieredProfile {
+        loses_objects: true,
+        object_bytes: 500,
+        group_size: 3,
+        expires_by_time: false,
+        ..tiered
+    };
+    Profile { retention: true, ..quiet(seed, Records, Calm, adjust) }
 }
 
 fn with_lost_proposals(seed: u64) -> Profile {
@@ -223,6 +245,8 @@ const SEARCHES: &[Search] = &[
     (Tiering(TieringBug::SwitchIgnoresFollowers), with_switches, &[SwitchDeletedLocalRecords]),
     (Tiering(TieringBug::DisabledBeforeBackfill), with_switches, &[LogStartRoseWithoutReason]),
     (Tiering(TieringBug::RepeatedLoadNotAwaited), with_slow_consumer, &[SlowConsumerStarved]),
+    (Tiering(TieringBug::LastCopyDiscarded), with_lost_objects, &[LastCopyDeleted]),
+    (Tiering(TieringBug::RetentionAwaitsLostList), with_lost_lists, &[RetentionStuck]),
     (Tiering(TieringBug::DeletesByLiveMetadata), with_retention, &[ObjectDeletedEarly, SnapshotIncomplete]),
     (Tiering(TieringBug::DeletesByUnreadableList), with_deposed_leaders, &[LiveObjectDeleted]),
     (Tiering(TieringBug::DeletesUnprovenOrphan), with_lost_records, &[UnprovenOrphanDeleted]),

@@ -1,5 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 //! What replicas keep, and how they go on, after the bucket has lost objects.
+use std::sync::atomic::Ordering;
+
 use anyhow::ensure;
 use odradek_harness::{TIMEOUT, eventually_async, wait_until_async};
 use odradek_wire::ErrorCode;
@@ -19,8 +21,9 @@ async fn until_problem(tiered: &TieredCluster, broker: usize, text: &str) {
     .unwrap();
 }
 
-/// Uploads three segments as three objects, and returns their keys.
+/// Uploads three segments as three objects, and returns their keys. The store rejects substitutes from now on.
 async fn upload_three_segments(tiered: &TieredCluster, replicas: &[usize]) -> Vec<String> {
+    tiered.store.rejects_substitutes.store(true, Ordering::Relaxed);
     tiered.create(replicas, &[TIERED, ONE_BATCH_SEGMENTS]).await;
     tiered.write(0..6).await;
     tiered.until_tiered_end(replicas[0], 6).await;
@@ -31,7 +34,7 @@ async fn upload_three_segments(tiered: &TieredCluster, replicas: &[usize]) -> Ve
 async fn each_tiered_replica_finds_a_lost_object_before_it_deletes_the_local_copy() {
     let mut tiered = TieredCluster::three_brokers(&[]).await;
     let keys = upload_three_segments(&tiered, &[0, 1]).await;
-    let content = tiered.store.memory.remove(&keys[1]).unwrap();
+    tiered.store.memory.remove(&keys[1]).unwrap();
     tiered.set_topic(&[SHORT_LOCAL_RETENTION]).await;
     until_problem(&tiered, 1, &keys[1]).await;
     tiered.restart(1).await;
@@ -40,10 +43,26 @@ async fn each_tiered_replica_finds_a_lost_object_before_it_deletes_the_local_cop
         tiered.until_local_start(broker, 2).await;
     }
 
-    tiered.store.memory.insert(&keys[1], content);
+    tiered.store.rejects_substitutes.store(false, Ordering::Relaxed);
     for broker in [0, 1] {
         tiered.until_local_start(broker, 6).await;
+        tiered.assert_readable(broker, 0..6).await;
     }
+    tiered.cluster.kill_all().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_moved_tiered_replica_uploads_a_lost_run_with_the_head_again() {
+    let mut tiered = TieredCluster::three_brokers(&[]).await;
+    let keys = upload_three_segments(&tiered, &[0]).await;
+    tiered.store.rejects_substitutes.store(false, Ordering::Relaxed);
+    for key in &keys[1..] {
+        tiered.store.memory.remove(key).unwrap();
+    }
+    tiered.move_to(&[1]).await;
+    tiered.until_local_start(1, 6).await;
+    tiered.until_fetch_returns_records(1, 4).await;
+    tiered.assert_readable(1, 0..6).await;
     tiered.cluster.kill_all().await;
 }
 

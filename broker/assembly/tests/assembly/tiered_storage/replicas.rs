@@ -153,6 +153,7 @@ async fn the_local_copy_of_an_unreadable_tiered_object_stays_until_the_object_is
     tiered.write(0..6).await;
     tiered.until_tiered_end(0, 6).await;
     let head = tiered.store.objects().pop().unwrap().key;
+    tiered.store.rejects_substitutes.store(true, std::sync::atomic::Ordering::Relaxed);
     let content = tiered.store.memory.remove(&head).unwrap();
     // The first upload after a restart reads the footer of the head.
     tiered.restart(0).await;

@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 //! A store in memory that records its requests, and can leave them unanswered.
 use std::ops::Range;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use anyhow::ensure;
 use bytes::Bytes;
@@ -15,6 +16,8 @@ use tokio::sync::watch;
 pub(super) struct RecordingStore {
     pub(super) memory: MemoryStore,
     pub(super) requests: Mutex<Vec<StoreRequest>>,
+    /// Whether uploads of substitutes fail, so that replicas have to keep the records of lost objects.
+    pub(super) rejects_substitutes: AtomicBool,
     is_hanging: watch::Sender<bool>,
 }
 
@@ -37,14 +40,19 @@ pub(super) struct StoredObject {
 fn parse_object_key(key: String) -> Option<StoredObject> {
     let mut parts = key.split('/').skip(3);
     let generation = parts.next()?.parse().unwrap();
-    let mut numbers = parts.next()?.split('-');
+    let mut numbers = parts.next().filter(|name| *name != "substitutes")?.split('-');
     let offsets = numbers.next()?.parse().unwrap()..numbers.next()?.parse().unwrap();
     Some(StoredObject { key, generation, offsets })
 }
 
 impl RecordingStore {
     pub(super) fn new() -> Self {
-        Self { memory: MemoryStore::new(1), requests: Mutex::default(), is_hanging: watch::channel(false).0 }
+        Self {
+            memory: MemoryStore::new(1),
+            requests: Mutex::default(),
+            rejects_substitutes: AtomicBool::new(false),
+            is_hanging: watch::channel(false).0,
+        }
     }
 
     /// Lets all requests fail at once.
@@ -109,6 +117,11 @@ impl RecordingStore {
 
 impl ObjectStore for RecordingStore {
     fn put<'a>(&'a self, key: &'a str, chunks: Vec<Bytes>) -> StoreFuture<'a, ()> {
+        if key.contains("/substitutes/") && self.rejects_substitutes.load(Ordering::Relaxed) {
+            let client = self.memory.client();
+            client.set_client_outage(Some(StoreErrorKind::Denied));
+            return Box::pin(async move { client.put(key, chunks).await });
+        }
         self.forward(Operation::Put, key, None, self.memory.put(key, chunks))
     }
 

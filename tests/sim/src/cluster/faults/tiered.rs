@@ -75,6 +75,12 @@ impl World {
             self.begin_partial_fault(fault);
             return;
         }
+        if self.profile.tiered.is_some_and(|tiered| tiered.loses_objects) {
+            self.lose_objects();
+            if self.sim.random.per_mille(600) {
+                return;
+            }
+        }
         self.sim.tally.note(Happening::StoreOutage);
         let kind =
             self.sim.random.pick(&[StoreErrorKind::Unavailable, StoreErrorKind::Denied, StoreErrorKind::InvalidConfig]);

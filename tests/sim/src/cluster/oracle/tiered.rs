@@ -6,6 +6,7 @@
 //! the bucket and what remains in it.
 
 mod deletions;
+mod substitutes;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -17,6 +18,7 @@ use odradek_model::{
 use odradek_objects::MemoryStore;
 use odradek_records::{Batch, Batches};
 
+use self::substitutes::Substitutes;
 use super::records::{Entry, entries};
 use crate::cluster::record;
 use crate::cluster::store::describe_object;
@@ -85,6 +87,7 @@ pub(in crate::cluster) struct TieredPartition {
     pub(in crate::cluster) has_backup: bool,
     /// All objects that were ever sent, by their ids.
     objects: BTreeMap<u64, Object>,
+    substitutes: Substitutes,
     /// The ids of the live objects, oldest first.
     chain: Vec<u64>,
     /// Their records from the log start on.
@@ -97,6 +100,8 @@ pub(in crate::cluster) struct TieredPartition {
 #[derive(Debug, Default)]
 pub(in crate::cluster) struct Tiered {
     pub(in crate::cluster) partitions: BTreeMap<TopicIdPartition, TieredPartition>,
+    /// The full keys of the objects that the store has lost.
+    pub(in crate::cluster) lost: BTreeSet<String>,
     /// The full keys of all snapshots that were ever sent.
     pub(in crate::cluster) snapshots: BTreeMap<SnapshotName, String>,
 }

@@ -93,6 +93,8 @@ pub struct TieredProfile {
     pub has_short_pages: bool,
     /// Whether live objects are missing, truncated or corrupt for a while.
     pub damages_objects: bool,
+    /// Whether the store loses single objects and runs of objects permanently.
+    pub loses_objects: bool,
     /// The chance that a leader's proposals get no response until their deadline.
     pub lost_proposals: u64,
     /// The chance that they arrive a second time, much later.
@@ -199,6 +201,13 @@ impl TieredProfile {
         2 * (self.store_latency_ms + Self::MAX_DELAY_MS)
     }
 
+    /// Replicas keep their copies for longer, or most losses would come after the local deletion.
+    fn with_lost_objects(self, random: &mut Random) -> Self {
+        use LocalRetention::{Bytes, Millis};
+        let local_retention = random.pick(&[Bytes(6_000), Bytes(RETENTION_BYTES), Millis(2_000)]);
+        Self { loses_objects: true, damages_objects: false, local_retention, ..self }
+    }
+
     fn random(random: &mut Random, workload: TieredWorkload) -> Self {
         use LocalRetention::{Bytes, Millis};
         use TieredWorkload::{Compacted, Queue, Records, Switches, Transactions};
@@ -221,6 +230,7 @@ impl TieredProfile {
             request_faults: random.pick(&[10, 30, 100]),
             has_short_pages: random.per_mille(200),
             damages_objects: random.per_mille(300),
+            loses_objects: false,
             lost_proposals: 3,
             repeated_proposals: 100,
             loses_all_power: random.per_mille(if workload == Queue { 100 } else { 250 }),
@@ -256,7 +266,9 @@ impl Profile {
         if tiered.is_some_and(|tiered| tiered.workload == Records && !tiered.diverges) && random.per_mille(400) {
             return profile.with_lasting_fault(random.pick(&PartialFault::ALL));
         }
-        profile
+        // A restore of all volumes and a queue have their own endings, which expect a complete bucket.
+        let loses_objects = copies_volumes_after_ms.is_none() && profile.queue.is_none() && random.per_mille(350);
+        Self { tiered: tiered.map(|tiered| if loses_objects { tiered.with_lost_objects(&mut random) } else { tiered }), ..profile }
     }
 
     /// Adds a lasting fault and a second topic to a profile with plain records. Retention would hide a partition that is stuck.

@@ -121,7 +121,7 @@ impl World {
                 match parse_full_key(full_key) {
                     ParsedKey::Object(key, name) => self.note_upload(id, key, name, content),
                     ParsedKey::Snapshot(_) => self.backup.snapshot_cuts_transaction = self.chain_cuts_transaction(),
-                    ParsedKey::Probe | ParsedKey::Unknown => {}
+                    ParsedKey::Substitute(..) | ParsedKey::Probe | ParsedKey::Unknown => {}
                 }
             }
             ProcessObservation::Store(StoreEvent::DeleteSent(full_keys)) => {

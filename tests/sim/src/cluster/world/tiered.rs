@@ -10,6 +10,7 @@ mod ending;
 mod fetches;
 mod lasting_fault;
 mod logs;
+mod lost_objects;
 mod slow_consumer;
 mod switches;
 
@@ -25,6 +26,7 @@ use odradek_tiering::keys::ParsedKey;
 
 use self::adoption::Adoption;
 use self::fetches::{OpenFetch, OpenSearch};
+use self::lost_objects::LostObjects;
 use super::eligible::changed_partitions;
 use super::{Event, World};
 use crate::cluster::message::{CallId, ClientError, FetchedRecords};
@@ -47,6 +49,7 @@ pub(in crate::cluster) struct TieredRun {
     /// The offsets and numbers of the records that the first of them has got from formerly compacted partitions.
     final_records: BTreeMap<TopicIdPartition, Vec<(Offset, u64)>>,
     pub(super) adoption: Adoption,
+    lost: LostObjects,
     fetches: BTreeMap<CallId, OpenFetch>,
     searches: BTreeMap<CallId, OpenSearch>,
     /// The response to the slow consumer's last request.
@@ -65,6 +68,7 @@ impl TieredRun {
             first_final_reader: None,
             final_records: BTreeMap::new(),
             adoption: Adoption::default(),
+            lost: LostObjects::default(),
             fetches: BTreeMap::new(),
             searches: BTreeMap::new(),
             slow_response: None,
@@ -112,11 +116,25 @@ impl World {
                         && facts.is_some_and(|facts| facts.local_start.0 > facts.state.log_start.0);
                     self.sim.check(partition.put_sent((key, name), (full_key.as_str(), content), removal_offset, now));
                 }
+                ParsedKey::Substitute(key, name) => {
+                    self.sim.tally.note(Happening::SubstituteUploaded);
+                    let is_compacted = self.oracle.records.is_compacted(key);
+                    let partition = self.oracle.tiered.partitions.entry(key).or_default();
+                    self.sim.check(partition.substitute_sent(
+                        (key, name),
+                        (full_key.as_str(), content),
+                        is_compacted,
+                        now,
+                    ));
+                }
                 ParsedKey::Snapshot(name) => {
                     self.oracle.tiered.snapshots.insert(name, full_key.clone());
                 }
                 ParsedKey::Probe | ParsedKey::Unknown => {}
             },
+            StoreEvent::FooterReadSent(full_key) => {
+                self.tiered.lost.footer_reads.insert((id, full_key.clone()), now);
+            }
             StoreEvent::DeleteSent(keys) => {
                 let outcome = self.oracle.tiered.delete_sent(keys, &self.tiered.bucket, now, &mut self.sim.tally);
                 self.sim.check(outcome);

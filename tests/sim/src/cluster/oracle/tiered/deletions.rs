@@ -64,6 +64,12 @@ impl Tiered {
                     let checked = self.partitions.entry(key).or_default().delete_sent(&name, now);
                     tally.note(checked.map_err(|(kind, problem)| violation(kind, full_key, problem))?);
                 }
+                ParsedKey::Substitute(key, name) => {
+                    let partition = self.partitions.entry(key).or_default();
+                    if !partition.has_backup && partition.state.is_some_and(|state| !is_expired(&state, &name)) {
+                        return Err(violation(ViolationKind::LiveObjectDeleted, full_key, "has not expired"));
+                    }
+                }
                 ParsedKey::Snapshot(_) => tally.note(Happening::SnapshotRemoved),
                 ParsedKey::Probe | ParsedKey::Unknown => {
                     return Err(violation(
@@ -97,6 +103,24 @@ impl Tiered {
             let leaked = || violation(ViolationKind::ObjectLeaked, full_key, "is not needed, but stays in the bucket");
             match parse_full_key(full_key) {
                 ParsedKey::Object(key, name) if self.partitions[&key].chain.contains(&name.id) => {}
+                // Without the lost objects and their lists, the bucket manager cannot compare an orphan with the chain.
+                ParsedKey::Object(key, name)
+                    if self.partitions[&key].state.is_some_and(|state| !is_expired(&state, &name))
+                        && self.partitions[&key].live_objects().iter().any(|(live, content)| {
+                            self.lost.contains(*live) && stored.get(*live) != Some(*content)
+                        }) =>
+                {
+                    tally.note(Happening::OrphanKept);
+                }
+                ParsedKey::Substitute(key, name) => {
+                    let partition = &self.partitions[&key];
+                    let may_be_late = partition.substitutes[full_key].sent_at + profile.longest_write_ms()
+                        >= partition.topic_deleted_at;
+                    let is_forgotten = may_be_late && !image.is_deleted_tiered_topic(key.topic);
+                    if !partition.state.map_or(is_forgotten, |state| !is_expired(&state, &name)) {
+                        return Err(leaked());
+                    }
+                }
                 ParsedKey::Object(key, name) => {
                     let reason = self.partitions[&key].reason_to_keep((key, &name), (image, profile), may_differ(key));
                     tally.note(reason.ok_or_else(leaked)?);
@@ -107,7 +131,7 @@ impl Tiered {
             }
         }
         for (full_key, content) in self.partitions.values().flat_map(TieredPartition::live_objects) {
-            if stored.get(full_key) != Some(content) {
+            if stored.get(full_key) != Some(content) && !self.lost.contains(full_key) {
                 return Err(violation(ViolationKind::LiveObjectMissing, full_key, "is missing or has changed"));
             }
             tally.note(Happening::LiveObjectAtEnd);
@@ -115,7 +139,8 @@ impl Tiered {
         if snapshots == 0 && image.uses_tiering() {
             return Err(Violation::new(ViolationKind::SnapshotIncomplete, "the bucket has no snapshot".to_owned()));
         }
-        match self.needed_for_restore(bucket)?.into_iter().find(|full_key| !stored.contains_key(*full_key)) {
+        let is_missing = |full_key: &&str| !stored.contains_key(*full_key) && !self.lost.contains(*full_key);
+        match self.needed_for_restore(bucket)?.into_iter().find(is_missing) {
             Some(full_key) => {
                 Err(violation(ViolationKind::SnapshotIncomplete, full_key, "is missing, but a restore needs it"))
             }

@@ -114,7 +114,10 @@ impl World {
         for (id, key, state) in self.tiered_replicas() {
             let facts = self.tiered_facts(id, key);
             let problem = match &facts {
-                Some(facts) => find_unfinished_work(facts, &state, self.leader_id(key) == Some(id), tiered),
+                Some(facts) => {
+                    let is_leader = self.leader_id(key) == Some(id);
+                    find_unfinished_work(facts, &state, is_leader, self.has_lost_objects(key), tiered)
+                }
                 None => Some((ViolationKind::ReplicaNotInSync, "has no open replica with a tiered state")),
             };
             if let Some((kind, problem)) = problem {
@@ -188,6 +191,7 @@ fn find_unfinished_work(
     facts: &TieredFacts,
     newest: &TieredState,
     is_leader: bool,
+    has_lost_objects: bool,
     tiered: &TieredProfile,
 ) -> Option<(ViolationKind, &'static str)> {
     let (is_active, tiered_end) = (newest.phase == TieredPhase::Active, newest.tiered_end());
@@ -205,7 +209,8 @@ fn find_unfinished_work(
         (ViolationKind::UploadsStuck, "does not complete the switch")
     } else if is_leader && is_active && tiered_end < facts.last_stable_offset {
         (ViolationKind::UploadsStuck, "does not upload or commit its stable records")
-    } else if is_leader && has_stale_oldest {
+    } else if is_leader && has_stale_oldest && !has_lost_objects {
+        // The entry of the oldest object may have been only in lost lists.
         (ViolationKind::UploadsStuck, "does not commit which object is the oldest")
     } else if facts.last_stable_offset < tiered_end {
         (ViolationKind::TieredTransactionOpen, "has no marker for a transaction in the bucket")

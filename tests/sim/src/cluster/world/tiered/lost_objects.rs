@@ -1,0 +1,209 @@
+// SPDX-License-Identifier: Apache-2.0
+//! Lets the store lose objects permanently, and checks that the brokers lose nothing more than that.
+//!
+//! The fault notes which replicas have the records of each lost object. When the faults have ended, these records must be in a
+//! substitute, or still on a replica that is not due to delete them. Moves and retention must have gone on. An administrator then
+//! restores the objects that substitutes do not replace completely, so that the usual checks apply. The others stay lost, and
+//! consumers have to read their substitutes.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+
+use bytes::Bytes;
+use odradek_model::{ObjectName, Offset, TopicIdPartition};
+use odradek_tiering::keys::ParsedKey;
+
+use crate::cluster::profile::{LocalRetention, RETENTION, TieredProfile};
+use crate::cluster::store::{describe_key, parse_full_key};
+use crate::cluster::world::World;
+use crate::{Happening, Tally, Violation, ViolationKind};
+
+/// A broker that has read an object's footer this shortly before the loss may rightly delete its copy after the loss.
+const CONFIRMATION_MS: u64 = 3_000;
+/// The most objects that one fault destroys.
+const MAX_RUN: u64 = 6;
+
+/// A replica that had records of an object when the object was lost.
+#[derive(Debug)]
+struct Holder {
+    id: usize,
+    /// A loss of power or of the volume changes it, and may have destroyed the copy.
+    boot_id: String,
+    offsets: Range<Offset>,
+}
+
+#[derive(Debug)]
+struct LostObject {
+    key: TopicIdPartition,
+    name: ObjectName,
+    content: Bytes,
+    holders: Vec<Holder>,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct LostObjects {
+    /// By their full keys.
+    objects: BTreeMap<String, LostObject>,
+    /// When each broker last asked for the footer of each object.
+    pub(super) footer_reads: BTreeMap<(usize, String), u64>,
+}
+
+impl World {
+    /// Removes or truncates one live object, or a run of them. It is often among the newest, which the replicas still have.
+    pub(in crate::cluster) fn lose_objects(&mut self) {
+        let (partitions, random) = (&self.oracle.tiered.partitions, &mut self.sim.random);
+        let keys: Vec<_> = partitions
+            .iter()
+            .filter(|(_, partition)| !partition.live_objects().is_empty())
+            .map(|(key, _)| *key)
+            .collect();
+        if keys.is_empty() {
+            return;
+        }
+        let key = random.pick(&keys);
+        let live = partitions[&key].live_objects();
+        let spared = random.pick(&[0, 2, 8, live.len() as u64]).min(live.len() as u64 - 1);
+        let end = live.len() - random.between(0, spared) as usize;
+        let count = if random.per_mille(400) { 1 } else { random.between(2, MAX_RUN) as usize };
+        let run: Vec<_> = live[end.saturating_sub(count)..end]
+            .iter()
+            .map(|(key, content)| ((*key).to_owned(), (*content).clone()))
+            .collect();
+        for (full_key, content) in run {
+            let ParsedKey::Object(_, name) = parse_full_key(&full_key) else { continue };
+            if self.tiered.bucket.object(&full_key).as_ref() != Some(&content) {
+                continue;
+            }
+            if self.sim.random.per_mille(250) {
+                self.tiered.bucket.insert(&full_key, content.slice(..content.len() / 2));
+            } else {
+                self.tiered.bucket.remove(&full_key);
+            }
+            let holders = self.find_holders(key, &full_key, &name);
+            self.sim.trace(|| format!("store: {} is lost permanently; {holders:?}", describe_key(&full_key)));
+            self.sim.tally.note(Happening::ObjectLost);
+            self.oracle.tiered.lost.insert(full_key.clone());
+            self.tiered.lost.objects.insert(full_key, LostObject { key, name, content, holders });
+        }
+    }
+
+    fn find_holders(&self, key: TopicIdPartition, full_key: &str, name: &ObjectName) -> Vec<Holder> {
+        let holder = |id: usize| {
+            let facts = self.tiered_facts(id, key)?;
+            let read_at = self.tiered.lost.footer_reads.get(&(id, full_key.to_owned()));
+            let is_confirmed = read_at.is_some_and(|read_at| self.sim.now < read_at + CONFIRMATION_MS);
+            let offsets = facts.local_start.0.max(name.base)..facts.last_stable_offset.min(name.end);
+            let boot_id = self.machines[id].boot_id.clone();
+            (!is_confirmed && !offsets.is_empty()).then_some(Holder { id, boot_id, offsets })
+        };
+        (0..self.machines.len()).filter_map(holder).collect()
+    }
+
+    /// The live objects that are still lost. A late PUT can bring one back.
+    fn live_losses(&self) -> impl Iterator<Item = (&String, &LostObject)> {
+        self.tiered.lost.objects.iter().filter(|(full_key, lost)| {
+            self.oracle.tiered.partitions[&lost.key].is_live(lost.name.id)
+                && self.tiered.bucket.object(full_key).as_ref() != Some(&lost.content)
+        })
+    }
+
+    pub(super) fn has_lost_objects(&self, key: TopicIdPartition) -> bool {
+        self.live_losses().any(|(_, lost)| lost.key == key)
+    }
+
+    /// Runs between the end of the faults and the checks of the recovery.
+    pub(in crate::cluster) fn outlast_lost_objects(&mut self) {
+        if self.tiered.lost.objects.is_empty() {
+            return;
+        }
+        self.run_until_passed(|world, tally| {
+            world.live_losses().try_for_each(|(full_key, lost)| {
+                let checked = world.check_last_copies(lost, tally).and_then(|()| world.check_work_goes_on(lost));
+                checked.map_err(|Violation { kind, reason }| {
+                    Violation::new(kind, format!("{} is lost, and {reason}", describe_key(full_key)))
+                })
+            })
+        });
+        let is_replaced = |lost: &LostObject| {
+            let (partition, offsets) = (&self.oracle.tiered.partitions[&lost.key], lost.name.base..lost.name.end);
+            // The offsets without records are read from the bucket too.
+            !self.oracle.records.is_compacted(lost.key)
+                && partition.records_without_substitute(&self.tiered.bucket, offsets).is_empty()
+        };
+        let (replaced, restored): (Vec<_>, Vec<_>) = self.live_losses().partition(|(_, lost)| is_replaced(lost));
+        let replaced = replaced.len() as u64;
+        let restored: Vec<_> = restored.into_iter().map(|(key, lost)| (key.clone(), lost.content.clone())).collect();
+        self.sim.tally.add(Happening::ObjectStaysLost, replaced);
+        for (full_key, content) in restored {
+            self.sim.trace(|| format!("store: a person restores {}", describe_key(&full_key)));
+            self.tiered.bucket.insert(&full_key, content);
+        }
+    }
+
+    fn check_last_copies(&self, lost: &LostObject, tally: &mut Tally) -> Result<(), Violation> {
+        let LostObject { key, ref holders, .. } = *lost;
+        for Holder { id, boot_id, offsets } in holders {
+            // A replica of a compacted topic may have other batches than the lost object, or have to copy its log again.
+            if self.machines[*id].boot_id != *boot_id
+                || self.was_ever_damaged(*id, key)
+                || self.is_beyond_budget(key)
+                || self.oracle.records.is_compacted(key)
+            {
+                tally.note(Happening::LastCopyExcused);
+                continue;
+            }
+            let missing =
+                self.oracle.tiered.partitions[&key].records_without_substitute(&self.tiered.bucket, offsets.clone());
+            if let Some(offset) = missing.into_iter().find(|offset| !self.is_within_local_retention(*id, key, *offset))
+            {
+                let reason = format!("broker {id} had offset {offset}, which it has neither kept nor uploaded again");
+                return Err(Violation::new(ViolationKind::LastCopyDeleted, reason));
+            }
+            tally.note(Happening::LastCopyChecked);
+        }
+        Ok(())
+    }
+
+    /// Whether the broker's replica has the offset, and is not due to delete it. Clock steps make the ages of segments unreliable.
+    fn is_within_local_retention(&self, id: usize, key: TopicIdPartition, offset: Offset) -> bool {
+        let Some(facts) = self.tiered_facts(id, key) else { return false };
+        let later = facts.reader.segment_spans().into_iter().filter(|segment| segment.base > offset);
+        let later_bytes: u64 = later.map(|segment| segment.bytes).sum();
+        let is_due = self.profile.tiered.is_some_and(
+            |tiered| matches!(tiered.local_retention, LocalRetention::Bytes(limit) if later_bytes > limit),
+        );
+        // A follower that is out of sync may still have to discard its log.
+        let is_settled = facts.log_end >= facts.state.tiered_end();
+        (facts.local_start.0..facts.log_end).contains(&offset) && is_settled && (!is_due || self.is_copy_stopped(key))
+    }
+
+    fn is_copy_stopped(&self, key: TopicIdPartition) -> bool {
+        let topic = self.newest_image.topic_by_id(key.topic);
+        let value = topic.and_then(|topic| topic.overrides.get(TieredProfile::COPY_DISABLE));
+        value.is_some_and(|value| value == "true")
+    }
+
+    /// Only a replica that needs a lost head may wait for a person.
+    fn check_work_goes_on(&self, lost: &LostObject) -> Result<(), Violation> {
+        let (key, image) = (lost.key, &self.newest_image);
+        let needs_head = |id| self.tiered_facts(id, key).is_some_and(|facts| facts.needs_head);
+        if self.is_beyond_budget(key) || (0..self.machines.len()).any(needs_head) {
+            return Ok(());
+        }
+        if image.partition(key).is_some_and(|partition| partition.is_reassigning()) {
+            return Err(Violation::new(
+                ViolationKind::ReplicaNotInSync,
+                "its partition's move does not end".to_owned(),
+            ));
+        }
+        let limit = image.topic_by_id(key.topic).and_then(|topic| topic.overrides.get(RETENTION)?.parse::<u64>().ok());
+        // A list that is lost with a later object also describes this one.
+        let is_newest = !self.live_losses().any(|(_, other)| other.key == key && other.name.end > lost.name.end);
+        let later_bytes = self.oracle.tiered.partitions[&key].bytes_from(lost.name.end);
+        if is_newest && limit.is_some_and(|limit| later_bytes >= limit) {
+            let reason = format!("retention keeps it, although {later_bytes} bytes follow");
+            return Err(Violation::new(ViolationKind::RetentionStuck, reason));
+        }
+        Ok(())
+    }
+}
