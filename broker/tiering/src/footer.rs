@@ -15,11 +15,12 @@ use crate::codec::{Decoder, ENTRY_BYTES, put_bytes, put_entry};
 use crate::error::{FormatError, ensure};
 use crate::index::{MAX_INDEX_BYTES, ObjectIndex};
 use crate::list::{MAX_LIST_BYTES, ObjectList};
+use crate::packing::{put_packed, unpack};
 
 /// The size of an encoded [`FooterHeader`], and therefore of the trailer.
 pub const TRAILER_BYTES: usize = 32 + ENTRY_BYTES + 28;
 /// How much of a footer a reader requests before it knows the sizes of the parts. The index of an object with 64 blocks
-/// (2 kB) and any list in a chain of a million objects (52 kB) fit into it together.
+/// (2 kB) and any list in a chain of a million objects (8 kB, or 60 kB with the largest groups) fit into it together.
 pub const FOOTER_READ_BYTES: u64 = 64 << 10;
 
 const MAGIC: [u8; 4] = *b"ODRT";
@@ -60,7 +61,7 @@ impl FooterState {
             out.put_i32(entry.epoch);
             out.put_i64(entry.start_offset);
         }
-        put_bytes(&mut out, &self.producers);
+        put_packed(&mut out, &self.producers);
         out
     }
 
@@ -76,8 +77,7 @@ impl FooterState {
         ensure(epochs.iter().all(is_inside), "a leader epoch is negative, or does not start below the object's end")?;
         let is_rising = epochs.is_sorted_by(|old, new| old.epoch < new.epoch && old.start_offset <= new.start_offset);
         ensure(is_rising, "the leader epochs are out of order")?;
-        // A slice would keep the whole response, or the whole object, in memory.
-        let producers = Bytes::copy_from_slice(input.bytes()?);
+        let producers = Bytes::from(unpack(&mut input, MAX_STATE_BYTES)?);
         input.finish()?;
         let topic_name = String::from_utf8_lossy(name).into_owned();
         Ok(Self { topic_name, log_start, end_epoch, producers, epochs, aborted: index.aborted })

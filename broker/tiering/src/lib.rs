@@ -19,6 +19,7 @@ mod index;
 pub mod keys;
 mod list;
 mod object;
+mod packing;
 mod planted;
 pub mod reads;
 pub mod retention;

@@ -14,6 +14,9 @@ use crate::codec::{Decoder, ENTRY_BYTES, put_entry};
 use crate::error::{FormatError, RemoteError, ensure};
 
 const MAX_GROUP_SIZE: usize = 256;
+/// The default of `remote.log.list.group.size`. Each footer repeats half a group for each level on average, and a lookup
+/// reads one list for each level. A million objects need five levels, whose entries take about 4 kB.
+const DEFAULT_GROUP_SIZE: usize = 16;
 const ITEM_BYTES: usize = ENTRY_BYTES + 9;
 /// Four full levels of the largest groups, which stand for four billion objects.
 pub(crate) const MAX_LIST_BYTES: usize = 8 + 4 * MAX_GROUP_SIZE * ITEM_BYTES;
@@ -46,7 +49,7 @@ impl ObjectList {
     /// are still sent to the head for older offsets, so they succeed again once the lost objects are restored.
     pub fn from_metadata(objects: &TieredObjects) -> Self {
         let item = ListItem { last: objects.head, max_timestamp: objects.max_timestamp, level: u8::MAX };
-        Self { group_size: MAX_GROUP_SIZE, items: vec![item] }
+        Self { group_size: DEFAULT_GROUP_SIZE, items: vec![item] }
     }
 
     /// The newest object.
@@ -211,16 +214,14 @@ mod tests {
     }
 
     #[test]
-    fn three_small_lists_lead_to_any_of_a_million_objects() {
+    fn five_small_lists_lead_to_any_of_a_million_objects() {
         let wanted: [u64; 9] = [1, 256, 257, 65_535, 65_536, 65_537, 500_000, 983_041, 999_999];
-        let group_ends = wanted.map(|id| id.next_multiple_of(256));
-        let is_kept = |id: u64| {
-            id == 1_000_000 || id.is_multiple_of(65_536) || (id.is_multiple_of(256) && group_ends.contains(&id))
-        };
-        let lists = lists(256, 1_000_000, is_kept);
-        assert!(lists.values().all(|list| list.len() < 52_000));
+        let group_ends = [16, 256, 4_096, 65_536].map(|size| wanted.map(|id| id.next_multiple_of(size))).concat();
+        let is_kept = |id: u64| id.is_multiple_of(16) && (id == 1_000_000 || group_ends.contains(&id));
+        let lists = lists(DEFAULT_GROUP_SIZE, 1_000_000, is_kept);
+        assert!(lists.values().all(|list| list.len() < 8_500));
         for id in wanted {
-            assert!(path(&lists, 1_000_000, id).len() <= 3, "object {id}");
+            assert!(path(&lists, 1_000_000, id).len() <= 5, "object {id}");
         }
     }
 

@@ -5,9 +5,9 @@ use thiserror::Error;
 /// The only format that this version reads and writes. It is stored in the identity of each data directory, and in each
 /// snapshot and object in a bucket.
 ///
-/// Raise it with each change after which existing data would be misread. The numbers 1 and 2 belong to builds from before
+/// Raise it with each change after which existing data would be misread. The numbers 1 to 3 belong to builds from before
 /// the first release.
-pub const FORMAT_VERSION: u32 = 3;
+pub const FORMAT_VERSION: u32 = 4;
 
 /// Data is intact, but has another format than [`FORMAT_VERSION`]. The caller names the directory or the bucket.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Error)]

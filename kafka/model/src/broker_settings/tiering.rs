@@ -107,9 +107,9 @@ pub(super) const SETTINGS: &[BrokerSetting] = &[
     obeyed(
         "remote.log.list.group.size",
         SettingKind::Int { min: 2, max: 256 },
-        "256",
-        "Number of entries on each level of the list with which an object refers to earlier objects. Smaller \
-         values are meant for tests. Not in Kafka.",
+        "16",
+        "Number of entries on each level of the list with which an object refers to earlier objects. A larger \
+         value saves requests in a lookup, but enlarges every object. Not in Kafka.",
     ),
     obeyed(
         "remote.log.manager.copy.max.bytes.per.second",

@@ -216,7 +216,7 @@ impl TieredProfile {
             starts_tiered: workload != Compacted && (workload != Switches || random.per_mille(500)),
             // Small objects end in the middle of transactions.
             object_bytes: random.pick(if workload == Transactions { &[500, 1_500] } else { &[2_500, 8_000] }),
-            group_size: random.pick(&[2, 3, 256]),
+            group_size: random.pick(&[2, 3, 16]),
             upload_interval_ms: random.pick(&[150, 500]),
             read_ahead_bytes: random.pick(&[0, 16 << 10, 32 << 20]),
             local_retention: match workload {
