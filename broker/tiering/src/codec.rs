@@ -8,7 +8,7 @@ use crate::error::{FormatError, ensure};
 use crate::keys::is_valid_name;
 
 /// The size of an encoded [`ObjectEntry`].
-pub(crate) const ENTRY_BYTES: usize = 88;
+pub(crate) const ENTRY_BYTES: usize = 96;
 /// Twice the largest `remote.log.object.bytes`, which leaves room for one more batch of 100 MiB.
 pub(crate) const MAX_RECORD_BYTES: u64 = 512 << 20;
 /// More than the records and the largest footer together.
@@ -75,14 +75,15 @@ impl<'a> Decoder<'a> {
             size: self.u64()?,
             record_bytes: self.u64()?,
             bytes_before: self.u64()?,
+            stored_before: self.u64()?,
             max_timestamp: self.i64()?,
             created_ms: self.i64()?,
         };
-        // The bound of `bytes_before` keeps each sum of sizes within the signed numbers of Kafka's protocol.
+        // The last bound keeps each sum of sizes within the signed numbers of Kafka's protocol.
         let has_valid_sizes = entry.record_bytes <= MAX_RECORD_BYTES
             && entry.record_bytes < entry.size
             && entry.size <= MAX_OBJECT_BYTES
-            && entry.bytes_before < 1 << 62;
+            && entry.bytes_before.max(entry.stored_before) < 1 << 62;
         ensure(has_valid_sizes, "the footer contains an invalid object size")?;
         Ok(entry)
     }
@@ -116,6 +117,7 @@ pub(crate) fn put_entry(out: &mut Vec<u8>, entry: &ObjectEntry) {
     out.put_u64(entry.size);
     out.put_u64(entry.record_bytes);
     out.put_u64(entry.bytes_before);
+    out.put_u64(entry.stored_before);
     out.put_i64(entry.max_timestamp);
     out.put_i64(entry.created_ms);
 }

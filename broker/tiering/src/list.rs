@@ -181,7 +181,8 @@ mod tests {
         let end = id as Offset * 10;
         let name = ObjectName { generation: 1, base: end - 10, end, leader_epoch: 0, id, previous: id - 1 };
         let max_timestamp = end * 7 % 1009;
-        ObjectEntry { name, size: 900, record_bytes: 100, bytes_before: (id - 1) * 100, max_timestamp, created_ms: 0 }
+        let bytes_before = (id - 1) * 100;
+        ObjectEntry { name, size: 900, record_bytes: 100, bytes_before, max_timestamp, ..ObjectEntry::default() }
     }
 
     /// The encoded lists of the selected objects of a chain.

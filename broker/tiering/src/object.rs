@@ -95,6 +95,7 @@ impl ObjectBuilder {
             size: (bytes.len() + footer_bytes) as u64,
             record_bytes: bytes.len() as u64,
             bytes_before: earlier.last().map_or(0, |last| last.bytes_before.saturating_add(last.record_bytes)),
+            stored_before: earlier.last().map_or(0, |last| last.stored_before.saturating_add(last.size)),
             max_timestamp: max_timestamp(&blocks),
             created_ms: now_ms,
         };

@@ -301,7 +301,8 @@ mod tests {
     fn entry(index: i64) -> ObjectEntry {
         let name = ObjectName { generation: 1, base: index * 10, end: index * 10 + 10, ..ObjectName::default() };
         let bytes_before = index as u64 * 1_000;
-        ObjectEntry { name, size: 1_100, record_bytes: 1_000, bytes_before, max_timestamp: name.end, created_ms: 500 }
+        let sizes = ObjectEntry { size: 1_100, record_bytes: 1_000, bytes_before, ..ObjectEntry::default() };
+        ObjectEntry { name, max_timestamp: name.end, created_ms: 500, ..sizes }
     }
 
     fn segment(base: Offset) -> SegmentSpan {

@@ -64,6 +64,7 @@ fn an_object_and_a_gap_after_it_are_decoded_as_they_were_built() {
     let (gap, _) = ObjectBuilder::new(1, 0).finish(KEY, name, &built.list, footer_state(), 0).unwrap();
     let (_, Footer { entry, list, .. }) = decode_object(KEY, &name, &gap).unwrap();
     assert_eq!((entry.record_bytes, entry.bytes_before, entry.max_timestamp), (0, records.len() as u64, -1));
+    assert_eq!(entry.stored_before, object.len() as u64);
     assert_eq!(list.entries_from(11), [built.entry, entry]);
 }
 

@@ -46,6 +46,8 @@ pub struct ObjectEntry {
     pub record_bytes: u64,
     /// The sum of `record_bytes` over all earlier objects of the chain, including deleted ones.
     pub bytes_before: u64,
+    /// The sum of `size` over the same objects.
+    pub stored_before: u64,
     /// The largest timestamp of the records, or -1 if there is none. Retention then uses `created_ms`.
     pub max_timestamp: Timestamp,
     /// When the leader built the object.
@@ -135,6 +137,13 @@ impl TieredState {
     pub fn remote_bytes(&self) -> u64 {
         self.objects.as_ref().map_or(0, |TieredObjects { head, oldest, .. }| {
             head.bytes_before.saturating_add(head.record_bytes).saturating_sub(oldest.bytes_before)
+        })
+    }
+
+    /// The size of the objects from the oldest one to the head, including their footers.
+    pub fn stored_bytes(&self) -> u64 {
+        self.objects.as_ref().map_or(0, |TieredObjects { head, oldest, .. }| {
+            head.stored_before.saturating_add(head.size).saturating_sub(oldest.stored_before)
         })
     }
 

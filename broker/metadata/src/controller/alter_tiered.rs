@@ -47,6 +47,7 @@ pub struct TieredProposal {
 
 /// What a leader can ask for.
 #[derive(Clone, PartialEq, Eq, Debug)]
+#[expect(clippy::large_enum_variant, reason = "almost every change is a commit")]
 pub enum TieredChange {
     /// Commits this state, which has the next version. If it has a new head or generation during a bucket conflict,
     /// only its log start counts.

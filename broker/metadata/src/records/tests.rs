@@ -171,6 +171,7 @@ fn tiered_partition() -> TieredPartitionRecord {
         bytes_before: 9,
         max_timestamp: 10,
         created_ms: 11,
+        stored_before: 12,
     };
     TieredPartitionRecord {
         topic_id: id(3),

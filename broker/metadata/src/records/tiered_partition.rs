@@ -61,6 +61,8 @@ pub struct ObjectEntryRecord {
     pub max_timestamp: i64,
     #[prost(int64, tag = "11")]
     pub created_ms: i64,
+    #[prost(uint64, tag = "12")]
+    pub stored_before: u64,
 }
 
 impl TieredPartitionRecord {
@@ -119,7 +121,7 @@ impl TieredPartitionRecord {
 
 impl ObjectEntryRecord {
     fn new(entry: &ObjectEntry) -> Self {
-        let ObjectEntry { name, size, record_bytes, bytes_before, max_timestamp, created_ms } = *entry;
+        let ObjectEntry { name, size, record_bytes, bytes_before, stored_before, max_timestamp, created_ms } = *entry;
         let ObjectName { generation, base, end, leader_epoch, id, previous } = name;
         Self {
             generation,
@@ -133,13 +135,14 @@ impl ObjectEntryRecord {
             bytes_before,
             max_timestamp,
             created_ms,
+            stored_before,
         }
     }
 
     fn entry(&self) -> ObjectEntry {
         let Self { generation, base, end, leader_epoch, id, previous, .. } = *self;
-        let Self { size, record_bytes, bytes_before, max_timestamp, created_ms, .. } = *self;
+        let Self { size, record_bytes, bytes_before, stored_before, max_timestamp, created_ms, .. } = *self;
         let name = ObjectName { generation, base, end, leader_epoch, id, previous };
-        ObjectEntry { name, size, record_bytes, bytes_before, max_timestamp, created_ms }
+        ObjectEntry { name, size, record_bytes, bytes_before, stored_before, max_timestamp, created_ms }
     }
 }

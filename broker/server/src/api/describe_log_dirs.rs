@@ -120,7 +120,7 @@ fn tiered_replica(broker: &Broker, replica: &Replica) -> Option<TieredReplica> {
     };
     Some(TieredReplica {
         is_tiered: true,
-        remote_bytes: i64::try_from(facts.state.remote_bytes()).unwrap_or(i64::MAX),
+        remote_bytes: i64::try_from(facts.state.stored_bytes()).unwrap_or(i64::MAX),
         pending_bytes: i64::try_from(pending_bytes).unwrap_or(i64::MAX),
         pending_age_ms: backlog.map_or(0, |backlog| backlog.age_ms),
         local_start: facts.local_start.0,

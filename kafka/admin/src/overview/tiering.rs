@@ -60,7 +60,7 @@ impl StoreReport {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct TieredSizes {
-    /// Size of the records in the bucket. The newest of them are usually on the volumes too.
+    /// Size of the objects in the bucket, with their footers. The newest records are usually on the volumes too.
     pub remote_bytes: Option<i64>,
     /// Size of the records that are not uploaded yet.
     pub pending_bytes: Option<i64>,

@@ -242,7 +242,7 @@ pub struct DescribeLogDirsPartition {
 pub struct TieredReplica {
     /// Whether the partition is tiered. If it is not, the other fields have no meaning.
     pub is_tiered: bool,
-    /// Size of the partition's records in the bucket.
+    /// Size of the partition's objects in the bucket, including their footers.
     pub remote_bytes: i64,
     /// Size of this replica's records that are not in the bucket yet.
     pub pending_bytes: i64,

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 //! What brokers upload to the bucket, and what they delete from it.
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use anyhow::ensure;
@@ -114,7 +115,12 @@ async fn tiered_retention_counts_each_byte_once_through_100_leader_changes_and_f
     let puts = || tiered.store.requests_for_records().iter().filter(|one| one.operation == Operation::Put).count();
     wait_until_async("the upload is repeated", || puts() >= 3).await;
     tiered.store.recover();
-    tiered.until_replicas(0, |replica| (replica.tiered_end, replica.remote_bytes) == (22, 10 * pair_bytes())).await;
+    let live = tiered.store.objects().into_iter().filter(|object| object.offsets.start >= 2);
+    let sizes: BTreeMap<_, _> =
+        live.map(|object| (object.offsets.start, tiered.store.memory.object(&object.key).unwrap().len())).collect();
+    let stored_bytes = sizes.values().sum::<usize>() as i64;
+    assert_eq!(sizes.len(), 10);
+    tiered.until_replicas(0, |replica| (replica.tiered_end, replica.remote_bytes) == (22, stored_bytes)).await;
     assert_eq!(log_start(&mut clients[0], "t").await, 2);
     tiered.cluster.kill_all().await;
 }
