@@ -312,7 +312,8 @@ impl Backups {
         if choice.snapshot.is_none() {
             let newest = reader.choose(None).await?;
             if newest.info.number > number {
-                return Ok(outcome.has_missed_expired_object(&newest.image).then_some(newest));
+                let is_outdated = Box::pin(outcome.has_missed_unneeded_object(&reader.bucket, &newest.image)).await?;
+                return Ok(is_outdated.then_some(newest));
             }
         }
         // Objects that have vanished together with their snapshot show an expired backup or an exchanged store, not a loss.

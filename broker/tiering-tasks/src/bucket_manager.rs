@@ -13,6 +13,7 @@ mod adoption;
 mod deletions;
 mod flush;
 mod orphans;
+mod replaced;
 mod requests;
 mod restores;
 mod snapshots;

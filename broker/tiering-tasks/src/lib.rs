@@ -21,6 +21,7 @@ mod inquiry;
 mod job_queue;
 mod known_fallbacks;
 mod log_reads;
+mod merges;
 mod probe;
 pub mod reads;
 mod restore;

@@ -368,6 +368,7 @@ impl RemoteReads {
         if let Some(state) = image.tiered(load.partition())
             && state.generation <= load.entry.name.generation
             && state.log_start.0 < load.end()
+            && state.objects.is_none_or(|objects| objects.head.merges <= load.merges)
         {
             self.parts.bucket.report_unreadable(error);
         }

@@ -10,6 +10,7 @@ use odradek_model::{LeaderEpoch, ObjectEntry, Timestamp};
 use odradek_platform::threads::finished;
 use odradek_replication_tasks::{Replica, TieredFacts};
 use odradek_tiering::keys::object_key;
+use odradek_tiering::merge::MergeRules;
 use odradek_tiering::upload::{DraftError, DraftParts, ObjectDraft, UploadKind, UploadPlan};
 use odradek_tiering::{Footer, ObjectBuilder, ObjectList, PlantedBug};
 use tokio::time::Instant;
@@ -19,6 +20,7 @@ use crate::chain;
 use crate::context::Context;
 use crate::job_queue::BackOff;
 use crate::log_reads::{FillError, fill};
+use crate::merges::merge_into;
 use crate::restore::producers_of;
 
 /// Why no object was built.
@@ -116,13 +118,24 @@ pub(crate) struct Build {
     pub(crate) max_bytes: usize,
     /// An estimate of their size that is not too low.
     pub(crate) expected_bytes: usize,
+    /// `None` if the object must not replace earlier ones.
+    pub(crate) merge: Option<MergeRules>,
 }
 
 impl Build {
     pub(crate) async fn run(self) -> Result<(Bytes, Footer), BuildError> {
         let earlier = self.load_earlier().await?;
         let context = Arc::clone(&self.context);
-        finished(context.run_blocking(move || self.build(&earlier))).await
+        let (key, log_start) = (self.replica.key(), self.facts.state.log_start);
+        let merge = match &earlier {
+            Earlier::Footer(head) => self.merge.zip(Some(Arc::clone(head))),
+            Earlier::List(_) => None,
+        };
+        let (object, footer) = finished(context.run_blocking(move || self.build(&earlier))).await?;
+        let Some((rules, head)) = merge else { return Ok((object, footer)) };
+        let inputs = rules.select(&head.list, log_start, footer.entry.record_bytes, footer.entry.created_ms);
+        let block_bytes = context.settings.number("remote.log.block.bytes") as usize;
+        Ok(Box::pin(merge_into(&context.bucket, key, inputs, (object, footer), block_bytes)).await)
     }
 
     fn continues_head(&self) -> bool {

@@ -7,7 +7,7 @@
 //! - It has *expired*: its topic is deleted and no longer kept, its generation is older, or it ends at or below the log start.
 //! - It is an *orphan*, an upload that was never committed and never can be, and the chain contains each of its batches.
 //!   Leader epochs would not prove that, because a cluster whose metadata went back uses the same epochs again. The orphan of a
-//!   backup needs no such proof, since the logs contain all records.
+//!   backup needs no such proof, since the logs contain all records. An object that a merge has replaced is judged like an orphan.
 //!
 //! Everything else is kept. [`Rounds`] decides what to list, [`FullScan`] finds possible orphans and missing objects in a
 //! listing, and [`ChainFinder`] finds the chains that a cluster with a bucket conflict can adopt. None of them stores a
@@ -24,7 +24,7 @@ mod snapshot;
 
 pub use chain_finder::{ChainFinder, ListedChain, TooManyChains};
 pub use cuts::{Cuts, FlushStage, flushed_end};
-pub use duplicates::duplicated_until;
+pub use duplicates::{duplicated_until, is_duplicate};
 pub use evidence::{Evidence, is_expired};
 pub use findings::{Findings, Problem};
 pub use full_scan::{FullScan, ScanStep};

@@ -8,7 +8,7 @@ use crate::error::{FormatError, ensure};
 use crate::keys::is_valid_name;
 
 /// The size of an encoded [`ObjectEntry`].
-pub(crate) const ENTRY_BYTES: usize = 96;
+pub(crate) const ENTRY_BYTES: usize = 104;
 /// Twice the largest `remote.log.object.bytes`, which leaves room for one more batch of 100 MiB.
 pub(crate) const MAX_RECORD_BYTES: u64 = 512 << 20;
 /// More than the records and the largest footer together.
@@ -78,6 +78,8 @@ impl<'a> Decoder<'a> {
             stored_before: self.u64()?,
             max_timestamp: self.i64()?,
             created_ms: self.i64()?,
+            span_ms: self.u32()?,
+            merges: self.u32()?,
         };
         // The last bound keeps each sum of sizes within the signed numbers of Kafka's protocol.
         let has_valid_sizes = entry.record_bytes <= MAX_RECORD_BYTES
@@ -120,4 +122,6 @@ pub(crate) fn put_entry(out: &mut Vec<u8>, entry: &ObjectEntry) {
     out.put_u64(entry.stored_before);
     out.put_i64(entry.max_timestamp);
     out.put_i64(entry.created_ms);
+    out.put_u32(entry.span_ms);
+    out.put_u32(entry.merges);
 }

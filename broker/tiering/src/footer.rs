@@ -20,7 +20,7 @@ use crate::packing::{put_packed, unpack};
 /// The size of an encoded [`FooterHeader`], and therefore of the trailer.
 pub const TRAILER_BYTES: usize = 32 + ENTRY_BYTES + 28;
 /// How much of a footer a reader requests before it knows the sizes of the parts. The index of an object with 64 blocks
-/// (2 kB) and any list in a chain of a million objects (8 kB, or 60 kB with the largest groups) fit into it together.
+/// (2 kB) and any list in a chain of a million objects (9 kB, or 60 kB with the largest groups) fit into it together.
 pub const FOOTER_READ_BYTES: u64 = 64 << 10;
 
 const MAGIC: [u8; 4] = *b"ODRT";

@@ -18,6 +18,7 @@ mod footer;
 mod index;
 pub mod keys;
 mod list;
+pub mod merge;
 mod object;
 mod packing;
 mod planted;

@@ -86,6 +86,16 @@ impl ObjectList {
         entries.take_while(|entry| entry.name.base <= std::mem::replace(&mut next, entry.name.end)).collect()
     }
 
+    /// The newest objects, as far as they are not part of a group yet.
+    pub(crate) fn single_objects(&self) -> impl DoubleEndedIterator<Item = &ObjectEntry> {
+        self.items[self.items.partition_point(|item| item.level > 0)..].iter().map(|item| &item.last)
+    }
+
+    /// The list that the last object has continued.
+    pub(crate) fn without_last(&self) -> Self {
+        Self { group_size: self.group_size, items: self.items[..self.items.len().saturating_sub(1)].to_vec() }
+    }
+
     fn items_from(&self, offset: Offset) -> &[ListItem] {
         &self.items[self.items.partition_point(|item| item.last.name.end <= offset)..]
     }
@@ -220,7 +230,7 @@ mod tests {
         let group_ends = [16, 256, 4_096, 65_536].map(|size| wanted.map(|id| id.next_multiple_of(size))).concat();
         let is_kept = |id: u64| id.is_multiple_of(16) && (id == 1_000_000 || group_ends.contains(&id));
         let lists = lists(DEFAULT_GROUP_SIZE, 1_000_000, is_kept);
-        assert!(lists.values().all(|list| list.len() < 8_500));
+        assert!(lists.values().all(|list| list.len() < 9_000));
         for id in wanted {
             assert!(path(&lists, 1_000_000, id).len() <= 5, "object {id}");
         }

@@ -30,6 +30,8 @@ pub struct ObjectBuilder {
     /// The block that receives the next batch.
     open: Block,
     is_backup: bool,
+    /// [`ObjectEntry::merges`] and [`ObjectEntry::span_ms`], if the object replaces others.
+    merge: Option<(u32, u32)>,
 }
 
 impl ObjectBuilder {
@@ -38,13 +40,17 @@ impl ObjectBuilder {
         let expected_bytes = expected_bytes.min(MAX_RECORD_BYTES as usize);
         // With space for a usual footer, a large object is not copied when the footer is appended.
         let bytes = Vec::with_capacity(expected_bytes + (expected_bytes / 16).min(FOOTER_READ_BYTES as usize));
-        Self { block_bytes, bytes, closed: Vec::new(), open: Block::at(0), is_backup: false }
+        Self { block_bytes, bytes, closed: Vec::new(), open: Block::at(0), is_backup: false, merge: None }
     }
 
     /// Sets [`Footer::is_backup`].
     #[must_use]
     pub fn for_backup(self, is_backup: bool) -> Self {
         Self { is_backup, ..self }
+    }
+
+    pub(crate) fn merging(self, merges: u32, span_ms: u32) -> Self {
+        Self { merge: Some((merges, span_ms)), ..self }
     }
 
     /// Appends whole batches.
@@ -85,7 +91,8 @@ impl ObjectBuilder {
         now_ms: Timestamp,
     ) -> Result<(Bytes, Footer), FormatError> {
         self.close_block();
-        let Self { mut bytes, closed: blocks, is_backup, .. } = self;
+        let Self { mut bytes, closed: blocks, is_backup, merge, .. } = self;
+        let (merges, span_ms) = merge.unwrap_or((earlier.last().map_or(0, |last| last.merges), 0));
         check_first_batch(&bytes, name.base)?;
         let (index, encoded_state) = (ObjectIndex::encode(&blocks, &state.aborted), state.encode());
         let mut list = earlier.clone();
@@ -98,6 +105,8 @@ impl ObjectBuilder {
             stored_before: earlier.last().map_or(0, |last| last.stored_before.saturating_add(last.size)),
             max_timestamp: max_timestamp(&blocks),
             created_ms: now_ms,
+            span_ms,
+            merges,
         };
         list.push(entry)?;
         let parts = [index, list.encode(), encoded_state];

@@ -38,6 +38,8 @@ pub enum PlantedBug {
     DeletesByUnreadableList,
     /// The bucket manager deletes an object outside the chain without comparing its batches with the chain's.
     DeletesUnprovenOrphan,
+    /// The bucket manager deletes the inputs of a merge as soon as it is committed, although readers and snapshots need them.
+    DeletesMergedInputsEarly,
     /// An approved adoption ends the bucket conflict without moving any partition to the newer objects.
     AdoptionOnlyEndsConflict,
     /// The leader continues a backup although compaction has removed tombstones above its end.

@@ -462,7 +462,7 @@ impl<W> ReadCache<W> {
 }
 
 fn blocks_key(query: &Query, end: Offset) -> ItemKey {
-    ItemKey { chain: query.chain(), kind: Kind::Blocks, end }
+    ItemKey::new(query.chain(), Kind::Blocks, query.merges(), end)
 }
 
 /// Adds a waiter once, and drops those whose requests have ended. So the limit of waiting requests also bounds the list.

@@ -179,6 +179,8 @@ pub struct Retention {
     start: Offset,
     /// Committed objects from `start` on.
     entries: Vec<ObjectEntry>,
+    /// The merges of the head from which the entries were read. A further merge may have replaced their objects.
+    merges: u32,
     /// The generation and the offsets of objects that were given up and have no entries.
     given_up: (u32, Range<Offset>),
     /// Objects that no readable list describes, as if they were one.
@@ -199,7 +201,7 @@ impl Retention {
         entries.retain(|entry| {
             entry == head || (entry.name.end <= head.name.base && bytes_through(entry) <= head.bytes_before)
         });
-        self.entries = entries;
+        (self.entries, self.merges) = (entries, head.merges);
         self.entry_at(objects, offset).is_some()
     }
 
@@ -222,7 +224,8 @@ impl Retention {
 
     /// The committed object that contains `offset`, if it is known without a request.
     pub(crate) fn entry_at(&self, objects: &TieredObjects, offset: Offset) -> Option<ObjectEntry> {
-        [&objects.oldest, &objects.head].into_iter().chain(&self.entries).copied().find(|entry| {
+        let entries = self.entries.iter().filter(|_| self.merges == objects.head.merges);
+        [&objects.oldest, &objects.head].into_iter().chain(entries).copied().find(|entry| {
             entry.name.generation == objects.head.name.generation && (entry.name.base..entry.name.end).contains(&offset)
         })
     }

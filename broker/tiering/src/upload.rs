@@ -303,12 +303,13 @@ impl TieredLeader {
         end_epoch: LeaderEpoch,
         now: MonotonicTime,
     ) -> bool {
-        let is_next = self.position == Some(plan.position) && entry.name.base == plan.position.base;
+        let is_merged = plan.position.previous.is_some_and(|previous| entry.replaces(&previous));
+        let is_next = self.position == Some(plan.position) && (entry.name.base == plan.position.base || is_merged);
         if !is_next || entry.name.leader_epoch != self.epoch {
             return false;
         }
         self.position = None;
-        self.uncommitted.push(entry, end_epoch);
+        self.uncommitted.push(entry, &plan.position, end_epoch);
         if plan.kind == UploadKind::Partial {
             self.last_partial_at = Some(now);
         }

@@ -52,6 +52,26 @@ pub struct ObjectEntry {
     pub max_timestamp: Timestamp,
     /// When the leader built the object.
     pub created_ms: Timestamp,
+    /// For a merged object, how much earlier its oldest records were first uploaded. Otherwise 0.
+    pub span_ms: u32,
+    /// The number of merges that have led to the chain up to and including this object. Two heads of a chain with the same
+    /// number agree about the object at each offset.
+    pub merges: u32,
+}
+
+impl ObjectEntry {
+    /// When the oldest records of the object were first uploaded.
+    pub fn first_created_ms(&self) -> Timestamp {
+        self.created_ms.saturating_sub(self.span_ms.into())
+    }
+
+    /// Whether this object claims to be the result of a merge that has replaced the head `earlier`.
+    pub fn replaces(&self, earlier: &Self) -> bool {
+        self.name.generation == earlier.name.generation
+            && self.merges > earlier.merges
+            && self.name.base <= earlier.name.base
+            && self.name.end > earlier.name.end
+    }
 }
 
 /// A summary of a chain, whose size does not depend on the number of objects.

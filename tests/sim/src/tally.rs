@@ -277,6 +277,10 @@ happenings! {
         TieringSwitchedOn,
         /// The bucket manager deleted an object below the log start, or of an earlier generation.
         ExpiredObjectRemoved,
+        /// A new head also contained the records of the previous one.
+        ObjectsMerged,
+        /// The bucket manager deleted an object that such a head had replaced.
+        MergedInputRemoved,
         SnapshotRemoved,
         LiveObjectAtEnd,
         /// A replica had the state of a producer whose batches are in the bucket.
@@ -367,6 +371,8 @@ happenings! {
     /// Required only in long runs of those histories.
     BACKUP_RARE {
         BackupReplaced,
+        /// A new head also contained the records of the previous one.
+        BackupMerged,
         BackupObjectRemoved,
         /// The cluster was destroyed while a write or a deletion was on its way to the bucket.
         WriteOutlivedCluster,

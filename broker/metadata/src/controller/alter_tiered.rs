@@ -166,9 +166,11 @@ fn check_commit(
     if new.generation != old.generation {
         return require(is_next_generation, "the generation does not rise by one");
     }
-    // One proposal may add several objects, and the controller sees only the last one.
+    // One proposal may add several objects, and the controller sees only the last one. The first may be a merge.
     let continues = old.starting_at(new.log_start).objects.is_none_or(|old| {
-        head.base > old.head.name.end || (head.base, head.previous) == (old.head.name.end, old.head.name.id)
+        head.base > old.head.name.end
+            || (head.base, head.previous) == (old.head.name.end, old.head.name.id)
+            || objects.head.replaces(&old.head)
     });
     require(continues, "the head does not continue the chain")
 }

@@ -172,6 +172,8 @@ fn tiered_partition() -> TieredPartitionRecord {
         max_timestamp: 10,
         created_ms: 11,
         stored_before: 12,
+        span_ms: 13,
+        merges: 14,
     };
     TieredPartitionRecord {
         topic_id: id(3),

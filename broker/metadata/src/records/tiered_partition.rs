@@ -63,6 +63,10 @@ pub struct ObjectEntryRecord {
     pub created_ms: i64,
     #[prost(uint64, tag = "12")]
     pub stored_before: u64,
+    #[prost(uint32, tag = "13")]
+    pub span_ms: u32,
+    #[prost(uint32, tag = "14")]
+    pub merges: u32,
 }
 
 impl TieredPartitionRecord {
@@ -121,7 +125,8 @@ impl TieredPartitionRecord {
 
 impl ObjectEntryRecord {
     fn new(entry: &ObjectEntry) -> Self {
-        let ObjectEntry { name, size, record_bytes, bytes_before, stored_before, max_timestamp, created_ms } = *entry;
+        let ObjectEntry { name, size, record_bytes, bytes_before, stored_before, max_timestamp, created_ms, .. } =
+            *entry;
         let ObjectName { generation, base, end, leader_epoch, id, previous } = name;
         Self {
             generation,
@@ -136,13 +141,25 @@ impl ObjectEntryRecord {
             max_timestamp,
             created_ms,
             stored_before,
+            span_ms: entry.span_ms,
+            merges: entry.merges,
         }
     }
 
     fn entry(&self) -> ObjectEntry {
-        let Self { generation, base, end, leader_epoch, id, previous, .. } = *self;
+        let Self { generation, base, end, leader_epoch, id, previous, span_ms, merges, .. } = *self;
         let Self { size, record_bytes, bytes_before, stored_before, max_timestamp, created_ms, .. } = *self;
         let name = ObjectName { generation, base, end, leader_epoch, id, previous };
-        ObjectEntry { name, size, record_bytes, bytes_before, stored_before, max_timestamp, created_ms }
+        ObjectEntry {
+            name,
+            size,
+            record_bytes,
+            bytes_before,
+            stored_before,
+            max_timestamp,
+            created_ms,
+            span_ms,
+            merges,
+        }
     }
 }

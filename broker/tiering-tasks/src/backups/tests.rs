@@ -16,6 +16,7 @@ use odradek_platform::clock::Random;
 use odradek_records::{BatchBuilder, BatchOptions};
 use odradek_tiering::bucket_manager::encode_snapshot;
 use odradek_tiering::keys::{object_key, snapshot_key};
+use odradek_tiering::merge::{MergeInput, merge_objects};
 use odradek_tiering::{FooterState, ObjectBuilder, ObjectList, TRAILER_BYTES};
 use tokio::time::sleep;
 
@@ -458,6 +459,28 @@ async fn a_verification_follows_a_source_that_has_deleted_an_expired_object() {
         };
         let choice = RestoreChoice { snapshot, ..RestoreChoice::default() };
         let verified = source.backups().verify(&choice, &move_on).await.unwrap();
+        assert_eq!((verified.snapshot.number, verified.loss_count), expected);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_verification_follows_a_source_that_has_deleted_the_input_of_a_merge() {
+    for (deleted, expected) in [(&[6][..], (2, 0)), (&[3], (1, 1)), (&[3, 6], (2, 1))] {
+        let mut source = Source::new("t", TieredPhase::Active);
+        let state = source.state();
+        let [input, object] = [6, 7].map(|index| source.store.object(&source.path("old", index)).unwrap());
+        let (_, footer) = odradek_tiering::decode_object(source.key, &source.entries[7].name, &object).unwrap();
+        let input = MergeInput::decode(source.key, &source.entries[6], &input).unwrap().unwrap();
+        let (merged, footer) = merge_objects(source.key, &[input], (&object, &footer), 1).unwrap().unwrap();
+        source.store.insert(&format!("old/{}", object_key(source.key, &footer.entry.name)), merged);
+        let objects = state.objects.map(|objects| TieredObjects { head: footer.entry, ..objects });
+        source.apply(TieredPartitionRecord::new(source.key, &TieredState { objects, ..state }));
+        let move_on = |_: u64, _: u64| {
+            if deleted.iter().filter_map(|index| source.store.remove(&source.path("old", *index))).count() > 0 {
+                source.upload_snapshot("old", 2);
+            }
+        };
+        let verified = source.backups().verify(&RestoreChoice::default(), &move_on).await.unwrap();
         assert_eq!((verified.snapshot.number, verified.loss_count), expected);
     }
 }

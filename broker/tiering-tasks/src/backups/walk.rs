@@ -94,16 +94,26 @@ pub(crate) struct WalkOutcome {
     pub(crate) losses: Vec<Loss>,
     /// The new states of the backups that have losses, by the partitions of the source.
     pub(crate) shortened: BTreeMap<TopicIdPartition, TieredState>,
-    /// The oldest missing object of each partition, which is the first one to expire.
-    pub(super) missing: BTreeMap<TopicIdPartition, ObjectName>,
+    /// The oldest missing object of each partition, which is the first one to expire, and the newest, which is the first one
+    /// that a merge replaces.
+    pub(super) missing: BTreeMap<TopicIdPartition, (ObjectName, ObjectName)>,
     /// The size of the records in all objects so far, whether or not they were intact.
     visited_bytes: u64,
 }
 
 impl WalkOutcome {
     /// Whether this newer metadata no longer needs one of the missing objects.
-    pub(super) fn has_missed_expired_object(&self, newer: &Image) -> bool {
-        self.missing.iter().any(|(key, name)| newer.tiered(*key).is_none_or(|state| is_expired(state, name)))
+    pub(super) async fn has_missed_unneeded_object(&self, source: &Bucket, newer: &Image) -> Result<bool, RemoteError> {
+        for (&key, (oldest, newest)) in &self.missing {
+            let Some(state) = newer.tiered(key).filter(|state| !is_expired(state, oldest)) else { return Ok(true) };
+            if state.objects.is_some_and(|objects| objects.head.merges > 0)
+                && let Ok(entries) = source.with_retries(|| chain::look_up(source, key, state, newest.base)).await?
+                && entries.first().is_some_and(|entry| entry.name.end > newest.end)
+            {
+                return Ok(true);
+            }
+        }
+        Ok(false)
     }
 }
 
@@ -439,7 +449,9 @@ impl<'a> Walk<'a> {
     }
 
     fn add_missing(&self, key: TopicIdPartition, name: ObjectName) {
-        self.outcome.lock().missing.entry(key).and_modify(|oldest| *oldest = name.min(*oldest)).or_insert(name);
+        let mut outcome = self.outcome.lock();
+        let (oldest, newest) = outcome.missing.entry(key).or_insert((name, name));
+        (*oldest, *newest) = (name.min(*oldest), name.max(*newest));
     }
 
     fn add_loss(&self, partition: &PartitionChain, offsets: Range<Offset>, reason: String) {

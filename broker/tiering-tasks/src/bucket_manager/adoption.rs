@@ -11,12 +11,15 @@ use std::collections::BTreeMap;
 
 use odradek_metadata::{AdoptedPartition, AlterBackup, AlterBucket, Image};
 use odradek_model::{
-    ADOPT_STALL_ID, BACKUP_ENABLE, LogStart, ObjectName, Offset, RESUME_STALL_ID, TieredObjects, TieredPhase,
-    TieredState, TopicDefaults, TopicIdPartition, TopicOverrides, TopicSettings,
+    ADOPT_STALL_ID, BACKUP_ENABLE, LogStart, ObjectEntry, ObjectName, Offset, RESUME_STALL_ID, TieredObjects,
+    TieredPhase, TieredState, TopicDefaults, TopicIdPartition, TopicOverrides, TopicSettings,
 };
 use odradek_platform::threads::on_blocking_thread;
-use odradek_tiering::bucket_manager::{ChainFinder, Evidence, decode_snapshot, is_expired, max_snapshot_bytes};
+use odradek_tiering::bucket_manager::{
+    ChainFinder, Evidence, decode_snapshot, is_duplicate, is_expired, max_snapshot_bytes,
+};
 use odradek_tiering::keys::{ParsedKey, object_key, parse_key, partition_prefix, snapshot_key, topic_prefix};
+use odradek_tiering::merge::MAX_MERGED_BYTES;
 use odradek_tiering::{Footer, PlantedBug};
 use tracing::{info, warn};
 
@@ -283,7 +286,6 @@ async fn search(
     let parts = &manager.parts;
     // A cluster with a conflict may have been restored itself, so its commits prove nothing against other chains.
     let trusted = lost.filter(|lost| !lost.has_conflict);
-    let is_superseded = |name: &ObjectName| trusted.is_some_and(|lost| lost.is_superseded(key, name));
     let state = lost.and_then(|lost| lost.state(key)).map_or(*state, |lost| state.starting_at(lost.log_start));
     let mut highest_epoch = lost.and_then(|lost| lost.leader_epoch(key)).unwrap_or(0);
     let own_head = state.objects.map(|objects| objects.head.name);
@@ -302,7 +304,7 @@ async fn search(
             if own_head == Some(name) || name.generation > state.generation {
                 is_chain_deleted = false;
             }
-            if !is_superseded(&name) {
+            if !is_superseded(parts, trusted, key, name, listed.size).await? {
                 finder.visit(name, listed.size).map_err(|error| ManagerError::Other(format!("{prefix}: {error}")))?;
             }
         }
@@ -352,6 +354,38 @@ async fn search(
     Ok(AdoptedPartition { is_chain_deleted, ..without_chain })
 }
 
+/// Whether an object competes with the head of the trusted snapshot. A later merge overlaps that head too, but contains its
+/// batches.
+async fn is_superseded(
+    parts: &ManagerParts,
+    trusted: Option<&Evidence>,
+    key: TopicIdPartition,
+    name: ObjectName,
+    size: u64,
+) -> Result<bool, RemoteError> {
+    let competing = trusted.filter(|lost| lost.is_superseded(key, &name)).and_then(|lost| lost.state(key)?.objects);
+    let Some(TieredObjects { head, .. }) = competing else { return Ok(false) };
+    // The key rules out most objects, whose footers then need not be readable.
+    let if_merged = ObjectEntry { name, merges: u32::MAX, ..head };
+    if name.leader_epoch < head.name.leader_epoch || !if_merged.replaces(&head) {
+        return Ok(true);
+    }
+    let bucket = &parts.bucket;
+    if !bucket.with_retries(|| chain::read_footer(bucket, key, name, size)).await?.entry.replaces(&head) {
+        return Ok(true);
+    }
+    let read = |name: ObjectName, size: u64| {
+        let max_bytes = MAX_MERGED_BYTES as usize;
+        bucket.with_retries(move || chain::read_batches(bucket, key, name, size, head.name.base, max_bytes))
+    };
+    match Box::pin(read(head.name, head.size)).await {
+        Ok(batches) => Ok(!is_duplicate(&batches, &Box::pin(read(name, size)).await?)),
+        // The merged object is then the only copy of the head's records.
+        Err(RemoteError::Missing { .. } | RemoteError::Damaged { .. }) => Ok(false),
+        Err(error @ RemoteError::Unavailable(_)) => Err(error),
+    }
+}
+
 /// Fails if a later leader has uploaded other records than the chosen chain contains above the offset `decided`. Either that
 /// leader belonged to a restored cluster, or the chain was never committed, and the bucket does not show which is true.
 async fn check_later_uploads(
@@ -372,7 +406,7 @@ async fn check_later_uploads(
             let ParsedKey::Object(_, name) = parse_key(&listed.key) else { continue };
             let is_later = generations.contains(&name.generation) && name.leader_epoch > head.leader_epoch;
             let overlaps = decided.max(chosen.state.log_start.0) < name.end && name.end <= head.end;
-            if !is_later || !overlaps || trusted.is_some_and(|lost| lost.is_superseded(key, &name)) {
+            if !is_later || !overlaps || is_superseded(parts, trusted, key, name, listed.size).await? {
                 continue;
             }
             match chosen.examine(name, listed.size).await? {
@@ -405,11 +439,13 @@ async fn continues_committed(
     if head.generation != last.generation || !(base..=last.end).contains(&head.end) {
         return Ok(false);
     }
-    // Only listed objects are looked up: the committed head, or else its successor.
+    // Only listed objects are looked up: the committed head, a merge that has replaced it, or else its successor.
     let offset = base.max(head.end - 1);
     let state = TieredState { objects: Some(TieredObjects { head: footer.entry, ..objects }), ..*committed };
     let entries = parts.bucket.with_retries(|| chain::entries_at(&parts.bucket, key, &state, offset)).await?;
-    Ok(entries.first().is_some_and(|entry| entry.name == head || entry.name.previous == head.id))
+    Ok(entries
+        .first()
+        .is_some_and(|entry| entry.name == head || entry.name.previous == head.id || entry.replaces(&objects.head)))
 }
 
 /// Walks through the head's list, to find the oldest object and the largest timestamp.

@@ -8,7 +8,7 @@ use odradek_metadata::{AlterBackup, AlterBucket, MAX_FORGOTTEN_TOPICS};
 use odradek_model::{ObjectName, Offset, TieredPhase, TopicIdPartition};
 use odradek_tiering::PlantedBug;
 use odradek_tiering::bucket_manager::{Evidence, Findings, FullScan, Problem, RoundPlan, ScanStep, is_expired};
-use odradek_tiering::keys::{ParsedKey, object_key, parse_key, snapshot_key};
+use odradek_tiering::keys::{ParsedKey, SNAPSHOT_PREFIX, object_key, parse_key, snapshot_key};
 use tokio::sync::watch;
 use tracing::{debug, warn};
 
@@ -16,12 +16,16 @@ use super::orphans::{LiveChain, Verdict};
 use super::requests::{Listing, alter_backup_fully, execute};
 use super::snapshots::{Uploaded, list_and_check};
 use super::{BucketManager, ManagerError, Term};
+use crate::backups::parallel::in_parallel;
 use crate::bucket::{ListedKey, RemoteError};
 use crate::fallback;
 
 /// What the status says that the controller cannot do.
 pub(super) const WORK: &str = "delete unneeded objects";
 const FULL_LISTING_INTERVAL: &str = "remote.log.full.listing.interval.ms";
+/// The partitions whose replaced objects are compared at a time, with up to 4 MiB each. A slow partition takes about 20
+/// requests in a round, so at 30 ms for each an hour is enough for 20,000 partitions.
+const MAX_COMPARED_PARTITIONS: usize = 4;
 
 /// Takes the newest snapshot, waits until it is old enough, runs a round, and starts over.
 pub(super) async fn run(manager: &BucketManager, term: Term, mut newest: watch::Receiver<Option<Arc<Uploaded>>>) {
@@ -56,10 +60,7 @@ async fn run_round(manager: &BucketManager, term: Term, snapshot: &Uploaded) -> 
         failure: None,
         broken_backups: BTreeMap::new(),
     };
-    let listed = match &plan {
-        RoundPlan::Full => round.scan_bucket().await,
-        RoundPlan::Expired(prefixes) => round.scan_prefixes(prefixes).await,
-    };
+    let listed = round.run(&plan).await;
     let Round { mut findings, failure, .. } = round;
     let outcome = listed.and(failure.map_or(Ok(()), |error| Err(ManagerError::Remote(error))));
     let image = parts.metadata.image();
@@ -87,6 +88,50 @@ struct Round<'a> {
 }
 
 impl Round<'_> {
+    async fn run(&mut self, plan: &RoundPlan) -> Result<(), ManagerError> {
+        // This comes first, since the full listing would examine each replaced object with several requests.
+        Box::pin(self.delete_replaced()).await?;
+        match plan {
+            RoundPlan::Full => self.scan_bucket().await?,
+            RoundPlan::Expired(prefixes) => self.scan_prefixes(prefixes).await?,
+        }
+        let parts = &self.manager.parts;
+        for (key, generation) in std::mem::take(&mut self.broken_backups) {
+            self.manager.check_term(self.term)?;
+            alter_backup_fully(parts, AlterBackup::Reset { key, generation, highest_listed: generation }).await?;
+            warn!(topic_id = %key.topic, partition = key.partition, "backup has lost an object; starting over");
+        }
+        Ok(())
+    }
+
+    async fn delete_replaced(&mut self) -> Result<(), ManagerError> {
+        let (manager, term) = (self.manager, self.term);
+        let is_early = manager.planted.has(PlantedBug::DeletesMergedInputsEarly);
+        let live = is_early.then(|| Evidence::new(&manager.parts.metadata.image(), self.evidence.snapshot));
+        let evidence = live.as_ref().unwrap_or(self.evidence);
+        let merged = manager.progress.lock().rounds.merged_partitions(evidence);
+        if !merged.is_empty() {
+            // The older snapshots go first, so that a restore cannot choose one whose objects are being deleted.
+            self.scan_prefixes(&[SNAPSHOT_PREFIX.to_owned()]).await?;
+        }
+        for partitions in merged.chunks(MAX_COMPARED_PARTITIONS) {
+            let failures = in_parallel(partitions.len(), |index| async move {
+                let (key, from) = partitions[index];
+                let state = evidence.state(key).expect("the evidence contains its merged partitions");
+                match (LiveChain { manager, key, state }).delete_replaced(term, from).await {
+                    Err(ManagerError::Remote(error)) => {
+                        Ok(state.objects.map(|objects| (key, objects.head.name, error)))
+                    }
+                    outcome => outcome.map(|()| None),
+                }
+            });
+            for (key, head, error) in failures.await?.into_iter().flatten() {
+                self.read_failed(key, &head, error);
+            }
+        }
+        Ok(())
+    }
+
     async fn scan_prefixes(&mut self, prefixes: &[String]) -> Result<(), ManagerError> {
         for prefix in prefixes {
             match self.scan_prefix(prefix).await {
@@ -140,11 +185,6 @@ impl Round<'_> {
             if !self.is_replaced(key, scan.listed_end(key).unwrap_or(0)).await {
                 self.report(key, head, Problem::Missing);
             }
-        }
-        for (key, generation) in std::mem::take(&mut self.broken_backups) {
-            self.manager.check_term(self.term)?;
-            alter_backup_fully(parts, AlterBackup::Reset { key, generation, highest_listed: generation }).await?;
-            warn!(topic_id = %key.topic, partition = key.partition, "backup has lost an object; starting over");
         }
         for topics in scan.emptied_topics(deleted_by_ms).chunks(MAX_FORGOTTEN_TOPICS) {
             let command = AlterBucket::ForgetTopics(topics.iter().copied().collect());

@@ -42,6 +42,11 @@ impl<'a> Listing<'a> {
         Self { parts, prefix, after: None }
     }
 
+    /// Begins after this key.
+    pub(super) fn after(self, key: String) -> Self {
+        Self { after: Some(key), ..self }
+    }
+
     /// The next keys in ascending order; `None` after the last one.
     pub(super) async fn next_page(&mut self) -> Result<Option<Vec<ListedKey>>, RemoteError> {
         let (parts, prefix, after) = (self.parts, self.prefix, self.after.as_deref());

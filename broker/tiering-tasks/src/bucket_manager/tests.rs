@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 //! The bucket manager with a bucket in memory and the controller's real decisions, on a paused clock.
 mod backup;
+mod merges;
 
 use std::pin::Pin;
 use std::time::Duration;

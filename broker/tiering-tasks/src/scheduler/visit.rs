@@ -8,7 +8,9 @@ use odradek_model::{MonotonicTime, Offset, TieredPhase, Timestamp, TopicIdPartit
 use odradek_platform::threads::finished;
 use odradek_replication_tasks::events::{self, ReplicaEvent};
 use odradek_replication_tasks::{Replica, ReplicaTask, Replicas, TieredFacts};
+use odradek_tiering::Footer;
 use odradek_tiering::bucket_manager::FlushStage;
+use odradek_tiering::merge::MergeRules;
 use odradek_tiering::retention::{local_expiry, needs_early_roll, segments_from};
 use odradek_tiering::upload::{LeaderFacts, LeaderSteps, TieredLeader, UploadKind, UploadPlan};
 
@@ -16,7 +18,7 @@ use super::outcomes::{JobResult, Outcome};
 use super::{Leadership, Scheduler, Tracked};
 use crate::context::Backlog;
 use crate::uploads::Build;
-use crate::{chain, fallback, inquiry, restore};
+use crate::{chain, fallback, inquiry, merges, restore};
 
 /// A replica as one visit sees it.
 pub(super) struct Visit {
@@ -238,22 +240,50 @@ impl Scheduler {
             if plan.kind == UploadKind::Gap { 0 } else { visit.facts.reader.bytes_from(plan.position.base) as usize };
         let reserved_bytes = available.min(max_bytes.max(visit.settings.max_message_bytes as usize));
         let mut known = leadership.puts.iter().map(|(footer, _)| footer).chain(self.footers.get(key));
+        let previous = known.find(|footer| Some(footer.entry) == plan.position.previous).cloned();
+        let merge = self.plan_merge(visit, &plan, previous.as_deref(), available as u64);
+        let reserved_bytes = reserved_bytes + merge.map_or(0, |(_, bytes)| bytes);
         let build = Build {
             context: Arc::clone(&self.context),
             replica: Arc::clone(&visit.replica),
             facts: visit.facts.clone(),
             leader_epoch: epoch,
             plan,
-            previous: known.find(|footer| Some(footer.entry) == plan.position.previous).cloned(),
+            previous,
             failed: self.failed_uploads.object(key),
             max_bytes,
             expected_bytes: available.min(max_bytes),
+            merge: merge.map(|(rules, _)| rules),
         };
         let place = self.places.take(self.failed_uploads.lane_of(key.topic), reserved_bytes);
         self.start(async move {
             let object = Box::pin(build.run()).await.map(|(bytes, footer)| (bytes, Arc::new(footer)));
             Outcome::of(key, JobResult::Built { epoch, plan, place, object })
         });
+    }
+
+    /// The rules by which an upload may replace the small objects before it, and an estimate of the further memory for that.
+    /// Only committed objects are merged, and an adopted head stays, since replicas compare their logs with it.
+    fn plan_merge(
+        &self,
+        visit: &Visit,
+        plan: &UploadPlan,
+        previous: Option<&Footer>,
+        new_bytes: u64,
+    ) -> Option<(MergeRules, usize)> {
+        let state = &visit.facts.state;
+        let objects = state.objects.filter(|objects| Some(objects.head) == plan.position.previous)?;
+        // The retry of a failed upload keeps its key, which a merge would change.
+        if plan.kind != UploadKind::Partial || objects.is_adopted || self.failed_uploads.object(visit.key).is_some() {
+            return None;
+        }
+        let min_inputs = self.context.settings.number("remote.log.merge.min.objects") as usize;
+        let rules = MergeRules::new(min_inputs, self.rules.object_bytes, &visit.settings);
+        let bytes = match previous {
+            Some(head) => merges::memory_bytes(&rules.select(&head.list, state.log_start, new_bytes, visit.now_ms)),
+            None => 2 * rules.max_bytes().min(state.stored_bytes()) as usize,
+        };
+        (bytes > 0).then_some((rules, bytes))
     }
 
     fn publish(&self, visit: &Visit, tracked: &Tracked, steps: &LeaderSteps) {

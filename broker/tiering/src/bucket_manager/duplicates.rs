@@ -12,3 +12,9 @@ pub fn duplicated_until(orphan: &[u8], live: &[u8]) -> Option<Offset> {
         Batches::new(orphan).map_while(Result::ok).take_while(|batch| live.any(|other| other.bytes == batch.bytes));
     duplicates.last().map(|batch| batch.header.next_offset())
 }
+
+/// Whether each of the verified batches in `orphan` is also in `live`, byte for byte.
+pub fn is_duplicate(orphan: &[u8], live: &[u8]) -> bool {
+    let last = Batches::new(orphan).map_while(Result::ok).last();
+    duplicated_until(orphan, live) == last.map(|batch| batch.header.next_offset())
+}

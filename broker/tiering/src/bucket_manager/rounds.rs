@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use odradek_metadata::Image;
-use odradek_model::{LogStart, MonotonicTime, TieredState, TopicId, TopicIdPartition};
+use odradek_model::{LogStart, MonotonicTime, Offset, TieredState, TopicId, TopicIdPartition};
 
 use super::evidence::Evidence;
 use crate::keys::{SNAPSHOT_PREFIX, partition_prefix, topic_prefix};
@@ -32,6 +32,8 @@ struct DeletedPart {
     start: (u32, LogStart),
     bytes_before: u64,
     remote_bytes: u64,
+    tiered_end: Offset,
+    merges: u32,
 }
 
 /// The generation and the log start of a partition in which nothing has ever expired.
@@ -43,6 +45,8 @@ impl DeletedPart {
             start: (state.generation, state.log_start),
             bytes_before: state.objects.map_or(0, |objects| objects.oldest.bytes_before),
             remote_bytes: state.remote_bytes(),
+            tiered_end: state.tiered_end(),
+            merges: state.objects.map_or(0, |objects| objects.head.merges),
         }
     }
 }
@@ -70,6 +74,19 @@ impl Rounds {
             }
         }
         RoundPlan::Expired(prefixes)
+    }
+
+    /// The partitions in which merges have replaced objects since the last complete round. Each comes with an offset in the
+    /// oldest object that can be the result of such a merge.
+    pub fn merged_partitions(&self, evidence: &Evidence) -> Vec<(TopicIdPartition, Offset)> {
+        let merged = evidence.partitions.iter().filter_map(|(key, (state, _))| {
+            let is_same_chain =
+                |last: &&DeletedPart| last.start.0 == state.generation && last.tiered_end > state.log_start.0;
+            let last = self.partitions.get(key).filter(is_same_chain);
+            let (merges, from) = last.map_or((0, state.log_start.0), |last| (last.merges, last.tiered_end - 1));
+            (state.objects?.head.merges > merges).then_some((*key, from))
+        });
+        merged.collect()
     }
 
     /// Records that the round which began at `started` has done all of its work.

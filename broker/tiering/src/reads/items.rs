@@ -7,7 +7,7 @@ use std::ops::Bound::{Excluded, Included};
 
 use odradek_model::{Account, Allowances, MonotonicTime, Offset};
 
-use super::load::{ChainId, Extent, ItemKey, Kind, Load, LoadPart, Loaded};
+use super::load::{Extent, ItemKey, Kind, Load, LoadPart, Loaded, Query};
 use crate::error::RemoteError;
 
 /// Each load takes a connection. A Fetch of 1,000 partitions needs up to 3,000 loads, which are 24 rounds.
@@ -99,8 +99,8 @@ impl Items {
     }
 
     /// The items of one kind that end above `offset`, in the order of their offsets.
-    pub(super) fn above(&self, chain: ChainId, kind: Kind, offset: Offset) -> impl Iterator<Item = (ItemKey, &Item)> {
-        let key = |end| ItemKey { chain, kind, end };
+    pub(super) fn above(&self, query: &Query, kind: Kind, offset: Offset) -> impl Iterator<Item = (ItemKey, &Item)> {
+        let key = |end| ItemKey::new(query.chain(), kind, query.merges(), end);
         self.by_key.range((Excluded(key(offset)), Included(key(Offset::MAX)))).map(|(key, item)| (*key, item))
     }
 

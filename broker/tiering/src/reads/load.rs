@@ -46,6 +46,10 @@ impl Query {
         self.state.objects.as_ref().expect("only a partition with objects is read remotely")
     }
 
+    pub(super) fn merges(&self) -> u32 {
+        self.objects().head.merges
+    }
+
     /// The chain that the query reads.
     pub fn chain(&self) -> ChainId {
         ChainId::of(self.key, self.objects())
@@ -62,7 +66,7 @@ impl Query {
     }
 }
 
-/// States with the same id agree about the object at each offset, so they share cached data.
+/// States with the same id agree about the batch at each offset, so they share cached data.
 ///
 /// A new head must not change the id: on a slow store, the reader of a busy partition would never get past the head's list.
 /// An adoption must change it, because it can replace objects within a generation. The adopted head is marked as such, and
@@ -104,8 +108,17 @@ pub(super) enum Kind {
 pub(super) struct ItemKey {
     pub(super) chain: ChainId,
     pub(super) kind: Kind,
+    /// Lists and indexes lead to objects, which a merge may replace and the bucket manager then deletes. So they serve only
+    /// readers whose head has this number of merges. Blocks stay valid, and always have 0.
+    merges: u32,
     /// The end of the offsets that the item is used for. A list is used for the offsets before its object.
     pub(super) end: Offset,
+}
+
+impl ItemKey {
+    pub(super) fn new(chain: ChainId, kind: Kind, merges: u32, end: Offset) -> Self {
+        Self { chain, kind, merges: if kind == Kind::Blocks { 0 } else { merges }, end }
+    }
 }
 
 /// What is known about the records behind an item before it is loaded.
@@ -114,6 +127,8 @@ pub(super) struct Extent {
     pub(super) base: Offset,
     pub(super) record_bytes: usize,
     pub(super) max_timestamp: Timestamp,
+    /// See [`Load::merges`]. Blocks that were loaded before and after a merge can overlap.
+    pub(super) merges: u32,
 }
 
 /// The part of an object that a load reads.
@@ -152,6 +167,8 @@ pub struct Load {
     pub part: LoadPart,
     /// The log start that the reader has seen. The objects below it may be deleted.
     pub log_start: Offset,
+    /// The merges of the head that the reader has seen. After a further one, the object may be deleted too.
+    pub merges: u32,
 }
 
 impl Load {
@@ -177,18 +194,19 @@ impl Load {
             LoadPart::Index | LoadPart::LargeIndex(_) => (Kind::Index, self.entry.name.end),
             LoadPart::Blocks(index, numbers) => (Kind::Blocks, index.base_of(numbers.end)),
         };
-        ItemKey { chain: self.chain, kind, end }
+        ItemKey::new(self.chain, kind, self.merges, end)
     }
 
     pub(super) fn extent(&self) -> Extent {
         let LoadPart::Blocks(index, numbers) = &self.part else {
             let ObjectEntry { name, record_bytes, max_timestamp, .. } = self.entry;
-            return Extent { base: name.base, record_bytes: record_bytes as usize, max_timestamp };
+            return Extent { base: name.base, record_bytes: record_bytes as usize, max_timestamp, merges: self.merges };
         };
         Extent {
             base: index.base_of(numbers.start),
             record_bytes: length(index.positions(numbers)),
             max_timestamp: max_timestamp(&index.blocks[numbers.clone()]),
+            merges: self.merges,
         }
     }
 
@@ -196,7 +214,7 @@ impl Load {
     pub(super) fn memory_bytes(&self) -> usize {
         let footer_bytes = self.entry.size.saturating_sub(self.entry.record_bytes).min(FOOTER_READ_BYTES) as usize;
         match &self.part {
-            // The largest list takes a second response of 97 KiB, and as much again when it is decoded.
+            // The largest list takes a second response of 113 KiB, and as much again when it is decoded.
             LoadPart::List => 4 * footer_bytes,
             LoadPart::Index => 2 * footer_bytes,
             LoadPart::LargeIndex(header) => 2 * length(header.index_range()),

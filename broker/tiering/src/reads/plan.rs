@@ -22,8 +22,9 @@ pub(super) struct Cursor {
     pub(super) offset: Offset,
     /// No skipped record has a larger timestamp.
     pub(super) skipped: Timestamp,
-    /// The object of the last planned load. The way continues from there even if the lists that led to it are evicted.
-    object: Option<ObjectEntry>,
+    /// The object of the last planned load. The way continues from there even if the lists that led to it are evicted, but
+    /// only while the head has this number of merges.
+    object: Option<(ObjectEntry, u32)>,
 }
 
 impl Cursor {
@@ -62,7 +63,7 @@ impl Planner<'_> {
             match self.inspect(cursor) {
                 Break(step) => {
                     if let Step::Load(load) = &step {
-                        cursor.object = Some(load.entry);
+                        cursor.object = Some((load.entry, load.merges));
                     }
                     return step;
                 }
@@ -77,7 +78,8 @@ impl Planner<'_> {
 
     fn inspect(&mut self, cursor: &Cursor) -> Progress {
         let (objects, offset) = (self.query.objects(), cursor.offset);
-        let known = cursor.object.filter(|entry| offset < entry.name.end).unwrap_or(objects.head);
+        let known = cursor.object.filter(|(entry, merges)| offset < entry.name.end && *merges == objects.head.merges);
+        let known = known.map_or(objects.head, |(entry, _)| entry);
         self.skip_if_older(objects.head.name.end, objects.max_timestamp)
             .or_else(|| self.inspect_cached(Kind::Blocks, offset))
             .or_else(|| self.inspect_cached(Kind::Index, offset))
@@ -91,7 +93,7 @@ impl Planner<'_> {
     }
 
     fn inspect_cached(&mut self, kind: Kind, offset: Offset) -> Option<Progress> {
-        let nearest = self.items.above(self.query.chain(), kind, offset).next();
+        let nearest = self.items.above(self.query, kind, offset).next();
         let (key, item) = nearest.filter(|(_, item)| item.extent.base <= offset)?;
         if let Some(skip) = self.skip_if_older(key.end, item.extent.max_timestamp) {
             return Some(skip);
@@ -113,7 +115,7 @@ impl Planner<'_> {
         })
     }
 
-    fn inspect_index(&self, index: &Arc<ObjectIndex>, offset: Offset) -> Progress {
+    fn inspect_index(&mut self, index: &Arc<ObjectIndex>, offset: Offset) -> Progress {
         // Several loads have to fit into an account's allowance, even if the cache is small.
         let max_bytes = self.query.max_bytes.min(self.items.limit() / 8);
         let Some(mut numbers) = index.select(offset, max_bytes) else {
@@ -126,14 +128,33 @@ impl Planner<'_> {
         if let Some(skip) = self.skip_if_older(first.end, first.max_timestamp) {
             return skip;
         }
+        if let Some(progress) = self.drop_overlapping_blocks(offset, first.end) {
+            return progress;
+        }
         // The load ends where the next cached blocks begin, so that no block is in memory twice.
-        if let Some((_, next)) = self.items.above(self.query.chain(), Kind::Blocks, offset).next() {
+        if let Some((_, next)) = self.items.above(self.query, Kind::Blocks, offset).next() {
             numbers.end = numbers.end.min(index.count_up_to(next.extent.base));
             if numbers.is_empty() {
                 return Break(self.contradiction(&index.entry));
             }
         }
         Break(Step::Load(self.new_load(index.entry, LoadPart::Blocks(Arc::clone(index), numbers))))
+    }
+
+    /// Drops the cached blocks that begin inside the block from `offset` to `end`, if a merge has given them other boundaries.
+    /// Returns a step instead if such blocks are still being loaded, or if they have hidden blocks that contain `offset`.
+    fn drop_overlapping_blocks(&mut self, offset: Offset, end: Offset) -> Option<Progress> {
+        loop {
+            let (key, next) = self.items.above(self.query, Kind::Blocks, offset).next()?;
+            if next.extent.base <= offset {
+                return self.inspect_cached(Kind::Blocks, offset);
+            } else if next.extent.base >= end || next.extent.merges == self.query.merges() {
+                return None;
+            } else if next.content.is_none() {
+                return Some(Break(Step::Wait(key)));
+            }
+            self.items.remove(key);
+        }
     }
 
     /// Looks for the object that contains `offset`, which is `known` or an earlier one.
@@ -143,7 +164,7 @@ impl Planner<'_> {
         if let Some(entry) = [&objects.oldest, known].into_iter().find(contains_offset) {
             return self.inspect_entry(entry, offset);
         }
-        let cached = self.items.above(self.query.chain(), Kind::List, offset).find_map(|(key, item)| {
+        let cached = self.items.above(self.query, Kind::List, offset).find_map(|(key, item)| {
             let Some(Ok(Loaded::List(nearest))) = &item.content else { return None };
             Some((key, Arc::clone(nearest)))
         });
@@ -180,7 +201,8 @@ impl Planner<'_> {
     }
 
     fn new_load(&self, entry: ObjectEntry, part: LoadPart) -> Load {
-        Load { chain: self.query.chain(), entry, part, log_start: self.query.state.log_start.0 }
+        let (log_start, merges) = (self.query.state.log_start.0, self.query.merges());
+        Load { chain: self.query.chain(), entry, part, log_start, merges }
     }
 
     /// Cached items overlap, which only forged footers can cause. Loading them again would never end.

@@ -9,6 +9,7 @@ use odradek_metadata::BrokerSettings;
 use odradek_model::{LogStart, ObjectEntry, ObjectName, TieredObjects, TieredPhase, TieredState, TopicIdPartition};
 
 use super::*;
+use crate::merge::{MergeInput, merge_objects};
 use crate::tests::{KEY, batch, footer_state};
 use crate::{FooterHeader, NearestList, ObjectBuilder, ObjectList};
 
@@ -101,7 +102,7 @@ impl World {
     }
 
     fn respond(&mut self, load: &Load) {
-        let (entry, object) = &self.objects[load.entry.name.previous as usize];
+        let (entry, object) = self.objects.iter().find(|(entry, _)| *entry == load.entry).expect("the object exists");
         let slice = |range: Range<u64>| object.slice(range.start as usize..range.end as usize);
         let footer_bytes = (entry.size - entry.record_bytes) as usize;
         self.loaded_bytes += if matches!(load.part, LoadPart::Blocks(..)) { load.batch_bytes() } else { footer_bytes };
@@ -167,6 +168,48 @@ fn one_call_loads_the_whole_way_from_a_store_that_is_slower_than_the_expiry() {
     assert_eq!(world.consume(&Account::COMMON, 0, 45), Some(45));
     world.wait(EXPIRY_MS);
     assert!(world.cache.is_idle());
+}
+
+#[test]
+fn readers_follow_a_merge_with_other_blocks_and_never_ask_for_its_inputs_again() {
+    for (has_running_loads, first_offset) in [false, true].into_iter().flat_map(|is| (175..200).map(move |at| (is, at)))
+    {
+        let mut world = World::new(1 << 20);
+        world.cache.ahead = ReadAhead::new(10_000);
+        world.head = 18;
+        for offset in [5, 174, 183, 188] {
+            world.find(&Account::COMMON, 0, offset);
+            world.settle();
+            assert_eq!(world.consume(&Account::COMMON, 0, offset), Some(offset));
+        }
+        let mut running = world.start_loads();
+        assert!(!running.is_empty());
+        if !has_running_loads {
+            running.drain(..).for_each(|load| world.respond(&load));
+        }
+        // The object 170-200 replaces the last two, and has blocks of seven batches.
+        let decode = |(entry, bytes): &(ObjectEntry, Bytes)| MergeInput::decode(KEY, entry, bytes).unwrap().unwrap();
+        let inputs: Vec<_> = world.objects[17..19].iter().map(decode).collect();
+        let (entry, object) = &world.objects[19];
+        let (_, footer) = crate::decode_object(KEY, &entry.name, object).unwrap();
+        let (merged, footer) = merge_objects(KEY, &inputs, (object, &footer), 30_000).unwrap().unwrap();
+        (world.objects[19], world.head) = ((footer.entry, merged), 19);
+        world.find(&Account::COMMON, 0, first_offset);
+        world.round(0);
+        world.round(0);
+        for load in &running {
+            world.respond(load);
+        }
+        world.settle();
+        world.objects.drain(17..19);
+        world.head = 17;
+        for offset in (first_offset..200).chain(165..200) {
+            assert!(!matches!(world.find(&Account::COMMON, 0, offset), Answer::Failed(_)), "offset {offset}");
+            world.settle();
+            assert_eq!(world.consume(&Account::COMMON, 0, offset), Some(offset));
+        }
+        assert!(matches!(world.find(&Account::COMMON, 0, 5), Answer::Ready { .. }), "blocks survive a merge");
+    }
 }
 
 #[test]

@@ -183,5 +183,5 @@ fn is_worth_replacing(facts: &LeaderFacts<'_>, bytes_from: &dyn Fn(Offset) -> u6
     let is_small = log_bytes <= SMALL_LOG_OBJECTS * rules.object_bytes;
     let max_age_ms = if is_small { MAX_SMALL_CHAIN_AGE_MS } else { MAX_CHAIN_AGE_MS };
     state.remote_bytes() > 2 * log_bytes + rules.object_bytes
-        || facts.now_ms.saturating_sub(objects.oldest.created_ms) > max_age_ms
+        || facts.now_ms.saturating_sub(objects.oldest.first_created_ms()) > max_age_ms
 }

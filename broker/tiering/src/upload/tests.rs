@@ -106,6 +106,7 @@ impl Fixture {
             },
             record_bytes: (end - base) as u64,
             bytes_before: previous.bytes_before + previous.record_bytes,
+            merges: previous.merges,
             ..ObjectEntry::default()
         };
         self.leader.add_object(plan, entry, EPOCH, MonotonicTime(self.now_ms)).then_some(entry.name)
@@ -271,6 +272,36 @@ fn the_oldest_entry_is_refreshed_after_a_deletion() {
     assert!(fixture.leader.retention.add_entries(&fixture.state, 150, vec![second]));
     fixture.commit();
     assert_eq!(fixture.oldest_and_head(), Some((second.name, third)));
+}
+
+#[test]
+fn a_merge_replaces_the_oldest_object_and_the_entries_that_retention_has_read() {
+    for first_input in [0, 1] {
+        let mut fixture = Fixture::new(&[0, 300]);
+        let entries = [(); 3].map(|()| {
+            fixture.upload();
+            fixture.commit();
+            fixture.state.objects.unwrap().head
+        });
+        assert!(fixture.leader.retention.add_entries(&fixture.state, 100, entries[1..].to_vec()));
+        (fixture.bounds[1], fixture.stable) = (400, 400);
+        let plan = fixture.visit().upload.unwrap();
+        let first = entries[first_input];
+        let merged = ObjectEntry { name: ObjectName { end: 400, id: 9, ..first.name }, merges: 1, ..first };
+        assert!(!fixture.leader.add_object(&plan, ObjectEntry { merges: 0, ..merged }, EPOCH, MonotonicTime(0)));
+        assert!(fixture.leader.add_object(&plan, merged, EPOCH, MonotonicTime(0)));
+        fixture.leader.mark_stored(&merged.name);
+        fixture.commit();
+        assert_eq!(fixture.oldest_and_head(), Some(([merged, entries[0]][first_input].name, merged.name)));
+
+        (fixture.bounds[1], fixture.stable) = (500, 500);
+        fixture.upload();
+        fixture.commit();
+        fixture.leader.retention.raise_start(150);
+        fixture.commit();
+        assert_eq!(fixture.state.objects.unwrap().oldest, [merged, entries[0]][first_input]);
+        assert_eq!(fixture.visit().retention.needs_entries_from, [None, Some(150)][first_input]);
+    }
 }
 
 #[test]

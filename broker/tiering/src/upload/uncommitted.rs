@@ -3,11 +3,14 @@
 
 use odradek_model::{LeaderEpoch, LogStart, ObjectEntry, ObjectName, Offset, TieredObjects, TieredState, Timestamp};
 
+use super::ChainPosition;
 use crate::retention::{Retention, retention_timestamp};
 
 #[derive(Debug)]
 struct Upload {
     entry: ObjectEntry,
+    /// The end and the id of the object after which the new records begin. A merged object replaces that object.
+    continues: (Offset, u64),
     end_epoch: LeaderEpoch,
     is_stored: bool,
     /// Whether a backup may end with this object.
@@ -32,8 +35,9 @@ impl Uncommitted {
         self.0.iter().map(|upload| &upload.entry.name)
     }
 
-    pub(super) fn push(&mut self, entry: ObjectEntry, end_epoch: LeaderEpoch) {
-        self.0.push(Upload { entry, end_epoch, is_stored: false, can_end_backup: false });
+    pub(super) fn push(&mut self, entry: ObjectEntry, position: &ChainPosition, end_epoch: LeaderEpoch) {
+        let continues = (position.base, position.previous.map_or(0, |previous| previous.name.id));
+        self.0.push(Upload { entry, continues, end_epoch, is_stored: false, can_end_backup: false });
     }
 
     pub(super) fn mark_stored(&mut self, name: &ObjectName) {
@@ -68,13 +72,13 @@ impl Uncommitted {
         if let Some(last_done) = self.0.iter().rposition(|upload| is_done(upload.entry.name)) {
             self.0.drain(..=last_done);
         }
-        let fits = |first: &ObjectName| match (first.generation.checked_sub(state.generation), head) {
-            (Some(0), Some(head)) => first.previous == head.id && first.base == head.end,
+        let fits = |first: &Upload| match (first.entry.name.generation.checked_sub(state.generation), head) {
+            (Some(0), Some(head)) => first.continues == (head.end, head.id),
             // The log start may have moved into the object. Otherwise frequent deletions could prevent every commit.
-            (Some(0 | 1), _) => first.base <= state.log_start.0,
+            (Some(0 | 1), _) => first.continues.0 <= state.log_start.0,
             _ => false,
         };
-        if !self.0.first().is_some_and(|first| fits(&first.entry.name)) {
+        if !self.0.first().is_some_and(fits) {
             self.0 = Vec::new();
         }
     }
@@ -118,7 +122,8 @@ impl Uncommitted {
             let timestamps = live.iter().map(|upload| retention_timestamp(&upload.entry));
             next.objects = Some(TieredObjects {
                 head: last.entry,
-                oldest: earlier.map_or(first.entry, |earlier| earlier.oldest),
+                // A merge may have replaced the oldest object.
+                oldest: earlier.filter(|_| first.entry.name.base > start).map_or(first.entry, |earlier| earlier.oldest),
                 end_epoch: last.end_epoch,
                 max_timestamp: timestamps.fold(earlier.map_or(-1, |earlier| earlier.max_timestamp), Timestamp::max),
                 is_adopted: false,

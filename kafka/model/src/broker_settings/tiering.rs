@@ -145,6 +145,13 @@ pub(super) const SETTINGS: &[BrokerSetting] = &[
         "Back-off after the first failed request to the object store.",
     ),
     obeyed(
+        "remote.log.merge.min.objects",
+        SettingKind::Int { min: 0, max: 256 },
+        "8",
+        "Number of small objects from which an upload also contains their records, and replaces them; 0 is never. \
+         Values above `remote.log.list.group.size` merge only objects that are two hours old. Not in Kafka.",
+    ),
+    obeyed(
         "remote.log.object.bytes",
         SettingKind::Int { min: 1, max: 256 << 20 },
         "16777216",

@@ -34,6 +34,8 @@ public final class TieredStorage {
         if (!isEnabled(settings) || !RunningTest.className.startsWith(PACKAGE)) return;
         // Kafka's own test kit replaces these two directories too. No test here depends on the cleaner, which we cannot switch off.
         settings.keySet().removeAll(Set.of("log.dirs", "log.cleaner.enable"));
+        // The scenarios expect one object for each segment.
+        settings.put("remote.log.merge.min.objects", "0");
         // The scenarios wait 10 s for a deletion. The tests of transactions expect none.
         if (!Substitutes.isRunning("TransactionsWithTieredStoreTest"))
             settings.putAll(Map.of("remote.log.snapshot.interval.ms", "500", "remote.log.delete.delay.ms", "500",

@@ -116,7 +116,12 @@ impl StoreClient {
         })
     }
 
-    fn download<'a>(&'a self, key: &'a str, sent: Option<StoreEvent>, request: StoreFuture<'a, Bytes>) -> StoreFuture<'a, Bytes> {
+    fn download<'a>(
+        &'a self,
+        key: &'a str,
+        sent: Option<StoreEvent>,
+        request: StoreFuture<'a, Bytes>,
+    ) -> StoreFuture<'a, Bytes> {
         let limited = async move {
             let content = self.unless_refused(Operation::Get, key, request).await?;
             transfer(&self.limits.downlink, content.len()).await;

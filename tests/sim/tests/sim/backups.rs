@@ -36,6 +36,17 @@ fn random_histories_restore_a_prefix_that_reaches_the_recovery_point() {
 }
 
 #[test]
+fn histories_with_frequent_merges_restore_the_same() {
+    let profile_of = |seed| {
+        let usual = Profile::of_backup_seed(seed);
+        let tiered = usual.tiered.map(|tiered| TieredProfile { starts_tiered: false, ..tiered.with_frequent_merges() });
+        // A flush uploads much less often than a tiered partition, so these histories are longer.
+        Profile { tiered, faults_ms: 15_000, retention: false, ..usual }
+    };
+    check_all(("ODRADEK_MERGE_SEEDS", 3), profile_of, run, &[&[Happening::BackupMerged]]);
+}
+
+#[test]
 fn the_same_seed_gives_the_same_history() {
     // This history restores a cluster with transactions, and then deletes a topic.
     let (seed, profile) = (11, Profile::of_backup_seed(11));

@@ -8,7 +8,10 @@ use odradek_server::planted::PlantedBug as ServerBug;
 use odradek_sim::Happening;
 use odradek_sim::ViolationKind::{
     AdoptionIncomplete, DeletedBeforeUpload, FalseOutOfRange, FormerLeaderCommitted, HeadBelowRemovalOffset, JobLost,
-    LeaderBelowTieredEnd, LiveObjectDeleted, LiveObjectMissing, LogStartRoseWithoutReason, ObjectDeletedEarly, ProducerStateLost, SilentStall, SlowConsumerStarved, SnapshotIncomplete, StoreLinkWasted, SwitchDeletedLocalRecords, TieredOutcomeDiffers, TieredRecordsDiffer, TieredStateWentBack, TieredTransactionOpen, UnprovenOrphanDeleted, UploadedRecordUnreadable, UploadsStuck, WrongQueueCounts, LastCopyDeleted, RetentionStuck,
+    LastCopyDeleted, LeaderBelowTieredEnd, LiveObjectDeleted, LiveObjectMissing, LogStartRoseWithoutReason,
+    ObjectDeletedEarly, ProducerStateLost, RetentionStuck, SilentStall, SlowConsumerStarved, SnapshotIncomplete,
+    StoreLinkWasted, SwitchDeletedLocalRecords, TieredOutcomeDiffers, TieredRecordsDiffer, TieredStateWentBack,
+    TieredTransactionOpen, UnprovenOrphanDeleted, UploadedRecordUnreadable, UploadsStuck, WrongQueueCounts,
 };
 use odradek_sim::cluster::Emphasis::{Calm, Churn, Elections};
 use odradek_sim::cluster::Planted::{Controller, Partition, Server, Tiering};
@@ -58,6 +61,16 @@ fn the_same_seed_gives_the_same_history() {
 fn a_cluster_on_restored_volumes_has_a_bucket_conflict_and_then_adopts_the_uploaded_records() {
     let expected = [Happening::ChainAdopted, Happening::RecordReadAfterRestore];
     check_all(("ODRADEK_ADOPTION_SEEDS", 1), with_restored_volumes, run, &[&expected]);
+}
+
+#[test]
+fn histories_with_frequent_merges_keep_the_same_properties() {
+    let profile_of = |seed| {
+        let usual = Profile::of_tiered_seed(seed);
+        Profile { tiered: usual.tiered.map(TieredProfile::with_frequent_merges), ..usual }
+    };
+    let expected = [Happening::ObjectsMerged, Happening::MergedInputRemoved];
+    check_all(("ODRADEK_MERGE_SEEDS", 2), profile_of, run, &[&expected]);
 }
 
 #[test]
@@ -141,6 +154,10 @@ fn with_archived_object(seed: u64) -> Profile {
 
 fn with_retention(seed: u64) -> Profile {
     Profile { retention: true, ..quiet(seed, Records, Calm, |tiered| tiered) }
+}
+
+fn with_merges(seed: u64) -> Profile {
+    quiet(seed, Records, Calm, TieredProfile::with_frequent_merges)
 }
 
 fn with_new_replicas(seed: u64) -> Profile {
@@ -248,6 +265,7 @@ const SEARCHES: &[Search] = &[
     (Tiering(TieringBug::LastCopyDiscarded), with_lost_objects, &[LastCopyDeleted]),
     (Tiering(TieringBug::RetentionAwaitsLostList), with_lost_lists, &[RetentionStuck]),
     (Tiering(TieringBug::DeletesByLiveMetadata), with_retention, &[ObjectDeletedEarly, SnapshotIncomplete]),
+    (Tiering(TieringBug::DeletesMergedInputsEarly), with_merges, &[ObjectDeletedEarly, SnapshotIncomplete]),
     (Tiering(TieringBug::DeletesByUnreadableList), with_deposed_leaders, &[LiveObjectDeleted]),
     (Tiering(TieringBug::DeletesUnprovenOrphan), with_lost_records, &[UnprovenOrphanDeleted]),
     (

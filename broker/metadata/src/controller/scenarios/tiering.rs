@@ -208,6 +208,7 @@ fn a_commit_cannot_give_up_records_above_its_log_start() {
         TieredState { generation: 2, ..old.starting_at(LogStart(10)) },
         TieredState { phase: Disabled, ..old.starting_at(LogStart(10)) },
         with_head(ObjectName { base: 9, ..name }),
+        with_head(ObjectName { base: 0, previous: 0, ..name }),
         with_head(ObjectName { previous: 77, ..name }),
         with_head(ObjectName { leader_epoch: 1, ..name }),
         with_head(ObjectName { generation: 3, ..name }),

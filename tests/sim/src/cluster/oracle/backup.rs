@@ -245,6 +245,8 @@ impl ClusterHistory {
         // A snapshot could contain any committed chain, and a run restores only one or two of them.
         tally.note(Happening::BackupChecked);
         tally.add(Happening::BackupReplaced, is_new_generation.into());
+        let is_merged = earlier.objects.zip(state.objects).is_some_and(|(old, new)| new.head.replaces(&old.head));
+        tally.add(Happening::BackupMerged, is_merged.into());
         let all = history.chain_records(state);
         let mut visible = all.clone();
         visible.retain(|_, number| self.is_visible(*number) != Some(false));

@@ -16,7 +16,7 @@ use odradek_model::{
     LeaderEpoch, ObjectEntry, ObjectName, Offset, ProducerId, SnapshotName, TieredPhase, TieredState, TopicIdPartition,
 };
 use odradek_objects::MemoryStore;
-use odradek_records::{Batch, Batches};
+use odradek_records::{Batch, BatchHeader, Batches};
 
 use self::substitutes::Substitutes;
 use super::records::{Entry, entries};
@@ -46,6 +46,15 @@ impl Object {
     /// The batches that end above `start`.
     fn batches_from(&self, start: Offset) -> impl Iterator<Item = Batch<'_>> {
         Batches::new(&self.batches).map_while(Result::ok).filter(move |batch| batch.header.next_offset() > start)
+    }
+
+    /// Whether consumers with `read_committed` get the records of a batch, according to the footer.
+    fn is_visible(&self, header: &BatchHeader) -> bool {
+        let is_aborted = self.aborted.iter().any(|aborted| {
+            aborted.producer_id == header.producer_id
+                && (aborted.first_offset..=aborted.last_offset).contains(&header.last_offset())
+        });
+        !is_aborted && !header.is_control()
     }
 
     fn violation(&self, kind: ViolationKind, problem: &str) -> Violation {
@@ -171,6 +180,7 @@ impl TieredPartition {
     ) -> Result<Vec<Entry>, Violation> {
         self.check_change(after, facts.highest_start)?;
         let (chain, start) = (self.chain_of(after)?, after.log_start.0);
+        let mut known_end = 0;
         if self.state.is_some_and(|before| before.generation != after.generation) {
             self.records.clear();
             self.open_transactions.clear();
@@ -178,7 +188,15 @@ impl TieredPartition {
             && head.entry.name.end > start
             && !chain.contains(&head.entry.name.id)
         {
-            return Err(head.violation(ViolationKind::TieredRecordsDiffer, "was committed, and is replaced"));
+            known_end = head.entry.name.end;
+            let batches = |chain: &[u64]| -> Vec<&[u8]> {
+                let all = chain.iter().flat_map(|id| self.objects[id].batches_from(start));
+                all.take_while(|batch| batch.header.next_offset() <= known_end).map(|batch| batch.bytes).collect()
+            };
+            if batches(&chain) != batches(&self.chain) {
+                let problem = "was committed, and is replaced by an object with other batches";
+                return Err(head.violation(ViolationKind::TieredRecordsDiffer, problem));
+            }
         }
         self.state = Some(*after);
         self.records = self.records.split_off(&start);
@@ -193,7 +211,7 @@ impl TieredPartition {
         }
         let mut added = Vec::new();
         for id in new {
-            added.extend(self.add_object(id, start, facts)?);
+            added.extend(self.add_object(id, start, known_end, facts)?);
         }
         Ok(added)
     }
@@ -245,14 +263,21 @@ impl TieredPartition {
     }
 
     fn replace_chain(&mut self, chain: Vec<u64>, now: u64) {
-        for id in self.chain.iter().take_while(|id| chain.first() != Some(*id)) {
+        for id in self.chain.iter().filter(|id| !chain.contains(id)) {
             self.objects.get_mut(id).expect("a chain contains only known objects").dropped_at = Some(now);
         }
         self.chain = chain;
     }
 
-    /// Checks an object that has just been committed, and returns its records from `start` on.
-    fn add_object(&mut self, id: u64, start: Offset, facts: &CommitFacts<'_>) -> Result<Vec<Entry>, Violation> {
+    /// Checks an object that has just been committed, and returns its records from `start` on. The records below `known_end`
+    /// come from objects that a merge has replaced, and must keep their outcomes.
+    fn add_object(
+        &mut self,
+        id: u64,
+        start: Offset,
+        known_end: Offset,
+        facts: &CommitFacts<'_>,
+    ) -> Result<Vec<Entry>, Violation> {
         self.objects.get_mut(&id).expect("a chain contains only known objects").was_committed = true;
         let object = &self.objects[&id];
         let name = object.entry.name;
@@ -263,7 +288,14 @@ impl TieredPartition {
         if object.is_deletion_sent || facts.bucket.object(&object.key).is_none() {
             return Err(object.violation(ViolationKind::LiveObjectMissing, "is committed, but not in the bucket"));
         }
-        let (from, mut added) = (start.max(name.base), Vec::new());
+        for batch in object.batches_from(start).take_while(|batch| batch.header.next_offset() <= known_end) {
+            let mut known = self.records.range(batch.header.base_offset..batch.header.next_offset());
+            if let Some((offset, _)) = known.find(|(_, record)| record.is_visible != object.is_visible(&batch.header)) {
+                let problem = format!("gives offset {offset} another outcome than the object that it replaces");
+                return Err(object.violation(ViolationKind::TieredOutcomeDiffers, &problem));
+            }
+        }
+        let (from, mut added) = (start.max(name.base).max(known_end), Vec::new());
         for batch in object.batches_from(from) {
             let (header, found) = (batch.header, entries(batch.bytes));
             if header.is_control() {
@@ -279,11 +311,7 @@ impl TieredPartition {
             } else if header.is_transactional() {
                 self.open_transactions.entry(header.producer_id).or_default().push(header.last_offset());
             }
-            let is_aborted = object.aborted.iter().any(|aborted| {
-                aborted.producer_id == header.producer_id
-                    && (aborted.first_offset..=aborted.last_offset).contains(&header.last_offset())
-            });
-            let is_visible = !is_aborted && !header.is_control();
+            let is_visible = object.is_visible(&header);
             for entry in found.into_iter().filter(|entry| entry.offset >= from) {
                 self.records.insert(entry.offset, TieredRecord { entry, is_visible });
                 added.push(entry);

@@ -78,6 +78,8 @@ pub struct TieredProfile {
     pub object_bytes: usize,
     /// `remote.log.list.group.size`.
     pub group_size: usize,
+    /// `remote.log.merge.min.objects`.
+    pub min_merged_objects: usize,
     /// `remote.log.upload.interval.ms`.
     pub upload_interval_ms: usize,
     /// `remote.log.read.ahead.bytes`.
@@ -141,6 +143,7 @@ impl TieredProfile {
             ("remote.log.manager.task.interval.ms", 150),
             ("remote.log.manager.task.retry.backoff.max.ms", 200),
             ("remote.log.manager.task.retry.backoff.ms", 40),
+            ("remote.log.merge.min.objects", self.min_merged_objects),
             ("remote.log.object.bytes", self.object_bytes),
             ("remote.log.read.ahead.bytes", self.read_ahead_bytes),
             // Above the longest back-off of a dead letter that waits for its record.
@@ -211,7 +214,7 @@ impl TieredProfile {
     fn random(random: &mut Random, workload: TieredWorkload) -> Self {
         use LocalRetention::{Bytes, Millis};
         use TieredWorkload::{Compacted, Queue, Records, Switches, Transactions};
-        Self {
+        let usual = Self {
             workload,
             starts_tiered: workload != Compacted && (workload != Switches || random.per_mille(500)),
             // Small objects end in the middle of transactions.
@@ -238,7 +241,15 @@ impl TieredProfile {
             has_slow_consumer: false,
             lasting_fault: None,
             copies_volumes_after_ms: None,
-        }
+            min_merged_objects: random.pick(&[0, 1, 2]),
+        };
+        if random.per_mille(300) { usual.with_frequent_merges() } else { usual }
+    }
+
+    /// Few records arrive between two uploads, compared with a full object, so that most uploads merge.
+    #[must_use]
+    pub fn with_frequent_merges(self) -> Self {
+        Self { object_bytes: 8_000, group_size: 16, min_merged_objects: 1, upload_interval_ms: 50, ..self }
     }
 }
 
@@ -268,7 +279,10 @@ impl Profile {
         }
         // A restore of all volumes and a queue have their own endings, which expect a complete bucket.
         let loses_objects = copies_volumes_after_ms.is_none() && profile.queue.is_none() && random.per_mille(350);
-        Self { tiered: tiered.map(|tiered| if loses_objects { tiered.with_lost_objects(&mut random) } else { tiered }), ..profile }
+        Self {
+            tiered: tiered.map(|tiered| if loses_objects { tiered.with_lost_objects(&mut random) } else { tiered }),
+            ..profile
+        }
     }
 
     /// Adds a lasting fault and a second topic to a profile with plain records. Retention would hide a partition that is stuck.

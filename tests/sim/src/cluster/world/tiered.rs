@@ -112,8 +112,11 @@ impl World {
                     let facts = self.tiered_facts(id, key);
                     let removal_offset = facts.as_ref().map_or(0, |facts| facts.removal_offset);
                     let partition = self.oracle.tiered.partitions.entry(key).or_default();
-                    partition.may_lack_tombstones |= name.base < removal_offset
-                        && facts.is_some_and(|facts| facts.local_start.0 > facts.state.log_start.0);
+                    // A merge takes the records below the tiered end from the bucket.
+                    partition.may_lack_tombstones |= facts.is_some_and(|TieredFacts { state, local_start, .. }| {
+                        let merged_end = if name.generation == state.generation { state.tiered_end() } else { 0 };
+                        name.base.max(merged_end) < removal_offset && local_start.0 > state.log_start.0
+                    });
                     self.sim.check(partition.put_sent((key, name), (full_key.as_str(), content), removal_offset, now));
                 }
                 ParsedKey::Substitute(key, name) => {
@@ -250,6 +253,9 @@ impl World {
         let enters = |phase: TieredPhase| state.phase == phase && earlier.is_some_and(|earlier| earlier.phase != phase);
         self.sim.tally.add(Happening::TieringSwitchedOn, enters(TieredPhase::Active).into());
         self.sim.tally.add(Happening::TieringSwitchedOff, enters(TieredPhase::Disabled).into());
+        let heads = earlier.and_then(|earlier| earlier.objects).zip(state.objects);
+        let is_merged = heads.is_some_and(|(old, new)| new.head.replaces(&old.head));
+        self.sim.tally.add(Happening::ObjectsMerged, is_merged.into());
         self.sim.tally.add(Happening::ChainReplaced, (is_new_generation && state.objects.is_some()).into());
         Ok(())
     }

@@ -7,7 +7,7 @@ use odradek_harness::codec::FrameReader;
 use std::ops::Range;
 
 /// The size of the header of an object's footer. The trailer is a copy of that header.
-const TRAILER_BYTES: usize = 148;
+const TRAILER_BYTES: usize = 164;
 /// The trailer ends with the size and the checksum of the index, the list and the state, and with its own checksum.
 const PART_FIELDS_BYTES: usize = 28;
 const SNAPSHOT_HEADER_BYTES: usize = 80;

@@ -168,13 +168,15 @@ impl TieredPartition {
         if object.dropped_at.is_some_and(|dropped_at| now < dropped_at + TieredProfile::DELETE_DELAY_MS) {
             return Err((ViolationKind::ObjectDeletedEarly, "is deleted before its readers have had time to finish"));
         }
-        let committed = self.objects.values().filter(|other| other.was_committed);
+        let duplicate = if object.was_committed { Happening::MergedInputRemoved } else { Happening::OrphanRemoved };
+        // An object that a merge has replaced must not count as its own copy.
+        let committed = self.objects.values().filter(|other| other.was_committed && other.entry.name != *name);
         match &self.state {
             // The logs contain the records of a backup, so it is enough that no restore needs the object.
             _ if self.has_backup => Ok(Happening::BackupObjectRemoved),
             None => Ok(Happening::ObjectOfDeletedTopicRemoved),
             Some(state) if is_expired(state, name) => Ok(Happening::ExpiredObjectRemoved),
-            Some(state) if is_duplicate(&self.objects[&name.id], state, committed) => Ok(Happening::OrphanRemoved),
+            Some(state) if is_duplicate(&self.objects[&name.id], state, committed) => Ok(duplicate),
             Some(_) => {
                 Err((ViolationKind::UnprovenOrphanDeleted, "is deleted, but contains batches that the chain lacks"))
             }
