@@ -82,6 +82,6 @@ impl ClusterMetadata for ImageMetadata {
     }
 
     fn restored_end(&self, topic: &str, partition: i32) -> Offset {
-        self.image.topic(topic).and_then(|topic| topic.tiered(partition)).map_or(0, |state| state.tiered_end())
+        self.image.topic(topic).and_then(|topic| topic.bucket_state(partition)).map_or(0, |state| state.tiered_end())
     }
 }

@@ -37,8 +37,8 @@ pub(crate) use file_defaults::FILE_PREFIX;
 use indexes::Indexes;
 pub use kept_topic::KeptTopic;
 use odradek_model::{
-    Account, BrokerEpoch, BrokerId, ClusterId, ControllerEpoch, DirectoryId, LEADER_RACK, LeaderEpoch, LogPosition,
-    Offset, PINNED, PartitionEpoch, ProducerId, TieredState, TopicDefaults, TopicId, TopicIdPartition, TopicName,
+    Account, BrokerEpoch, BrokerId, BucketState, ClusterId, ControllerEpoch, DirectoryId, LEADER_RACK, LeaderEpoch,
+    LogPosition, Offset, PINNED, PartitionEpoch, ProducerId, TopicDefaults, TopicId, TopicIdPartition, TopicName,
     TopicOverrides,
 };
 use odradek_security::acl::AclIndex;
@@ -54,7 +54,7 @@ use scram_credentials::UserCredentials;
 pub(crate) use scram_credentials::scram_credential_record;
 pub(crate) use snapshot::{acl_record, doubted_record, last_known_record, partition_record};
 pub use tiered_topics::DeletedTieredTopic;
-pub(crate) use tiered_topics::{first_tiered_state, switched_state};
+pub(crate) use tiered_topics::{first_bucket_state, switched_state};
 use uuid::Uuid;
 
 use crate::records::BrokerSettingRecord;
@@ -271,7 +271,7 @@ pub struct TopicImage {
     /// The account that has created the topic.
     pub account: Account,
     /// The tiered states by index. Unless the topic is tiered, its newest partitions may have none.
-    tiered: Option<VectorSync<Arc<TieredState>>>,
+    tiered: Option<VectorSync<Arc<BucketState>>>,
     /// Encoded fields that this version does not know.
     unknown: Bytes,
 }
@@ -363,7 +363,7 @@ pub struct Image {
     deleted_topics: DeletedTopics,
     partition_count: usize,
     /// Number of partitions with a tiered state.
-    tiered_count: usize,
+    bucket_state_count: usize,
     deleted_tiered_topics: RedBlackTreeMapSync<TopicId, DeletedTieredTopic>,
     bucket: Arc<BucketImage>,
     cluster_restore: Option<Arc<ClusterRestore>>,

@@ -24,7 +24,7 @@
 //!    append to it.
 //! 4. **Any role.** Carry out [`PartitionEffect::Flush`] and [`PartitionEffect::Checkpoint`] without the lock, then
 //!    call [`Partition::complete_flush`] and [`Partition::finish_checkpoint`] respectively.
-//! 5. **Tiered storage.** Call [`Partition::set_tiered`] before the role change of the same metadata. Take the steps of
+//! 5. **Tiered storage.** Call [`Partition::set_bucket_state`] before the role change of the same metadata. Take the steps of
 //!    [`Partition::next_restore_step`] while the replica [waits to lead](Partition::waits_to_lead) or
 //!    [needs the head](Partition::needs_head). A follower whose records have moved to the bucket continues with
 //!    [`Partition::start_tiered_restart`].

@@ -26,8 +26,8 @@ use std::sync::Arc;
 
 use odradek_log::{CompletedFlush, FlushError, FlushHandle, LogError, ProducerDescription};
 use odradek_model::{
-    BrokerId, LeaderEpoch, LocalStart, MonotonicTime, NamedPartition, Offset, PartitionEpoch, ProducerIdAndEpoch,
-    TieredState, Timestamp, TopicPartition, TopicSettings,
+    BrokerId, BucketState, LeaderEpoch, LocalStart, MonotonicTime, NamedPartition, Offset, PartitionEpoch,
+    ProducerIdAndEpoch, Timestamp, TopicPartition, TopicSettings,
 };
 
 use self::appends::QueuedBatch;
@@ -193,9 +193,9 @@ pub struct Partition {
     generation: u64,
     role: Role,
     /// See [`Self::tiered_state`].
-    tiered_state: Option<Arc<TieredState>>,
+    tiered_state: Option<Arc<BucketState>>,
     /// The committed state, if it describes a backup.
-    backup: Option<Arc<TieredState>>,
+    backup: Option<Arc<BucketState>>,
     download: DownloadStage,
     /// Whether the log has received the leader epochs of a head since its last truncation. No other source has more.
     has_head_epochs: bool,

@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use odradek_log::{AbortedTransaction, DiskAccess, FileRegion, LogSlice, TimestampAndOffset};
-use odradek_model::{LeaderEpoch, LocalStart, Offset, TieredState, Timestamp};
+use odradek_model::{BucketState, LeaderEpoch, LocalStart, Offset, Timestamp};
 
 use crate::LogReader;
 use crate::error::{LeadershipError, ListOffsetsError, ReadError};
@@ -62,7 +62,7 @@ impl From<TimestampAndOffset> for ListedOffset {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct RemoteRange {
     /// The committed state of the partition, which has objects.
-    pub state: Arc<TieredState>,
+    pub state: Arc<BucketState>,
     /// The tiered end, or the visible end if that is lower.
     pub up_to: Offset,
 }
@@ -83,7 +83,7 @@ pub enum ReadOutcome<T> {
 /// The part of a view that only tiered partitions need.
 #[derive(Clone, Debug)]
 pub(crate) struct TieredView {
-    pub(crate) state: Arc<TieredState>,
+    pub(crate) state: Arc<BucketState>,
     pub(crate) has_all_epochs: bool,
     /// The leader epochs for the special offsets of ListOffsets.
     pub(crate) first_local_epoch: Option<LeaderEpoch>,
@@ -183,7 +183,7 @@ impl PartitionView {
     }
 
     /// The committed state of tiered storage; `None` if the partition was never tiered, or no longer is.
-    pub fn tiered(&self) -> Option<&Arc<TieredState>> {
+    pub fn tiered(&self) -> Option<&Arc<BucketState>> {
         self.tiered.as_ref().map(|tiered| &tiered.state)
     }
 

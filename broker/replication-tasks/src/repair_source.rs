@@ -9,7 +9,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use odradek_log::{LeaderEpochs, LogReader};
 use odradek_metadata::Image;
-use odradek_model::{Offset, TieredState, TopicIdPartition};
+use odradek_model::{BucketState, Offset, TopicIdPartition};
 
 type ResponseFuture<'a, T, E> = Pin<Box<dyn Future<Output = Result<T, E>> + Send + 'a>>;
 
@@ -35,7 +35,7 @@ pub struct SecureRequest {
     /// Their partition.
     pub key: TopicIdPartition,
     /// Its committed state.
-    pub state: Arc<TieredState>,
+    pub state: Arc<BucketState>,
     /// Their offsets.
     pub offsets: Range<Offset>,
     /// The broker has seen unreadable objects below this offset, so their footers are no sufficient proof.
@@ -61,7 +61,7 @@ pub trait RepairSource: Send + Sync + Debug {
     ///
     /// # Errors
     /// Fails if the store is unavailable, or if an object is missing or damaged.
-    fn read(&self, key: TopicIdPartition, state: Arc<TieredState>, offset: Offset)
+    fn read(&self, key: TopicIdPartition, state: Arc<BucketState>, offset: Offset)
     -> ResponseFuture<'_, Bytes, String>;
 
     /// Checks the objects of the requested offsets between the log start and the tiered end, and uploads the records of
@@ -89,13 +89,13 @@ impl UploadedBatches {
     /// Reads within the timeout. The result is empty if no live object contains `offset`. A backup does not count, since it
     /// may differ from the log.
     pub(crate) async fn read(&self, image: &Image, key: TopicIdPartition, offset: Offset) -> Result<Bytes, String> {
-        let is_uploaded = |state: &&Arc<TieredState>| {
+        let is_uploaded = |state: &&Arc<BucketState>| {
             state.phase.is_tiered()
                 && state
                     .objects
                     .is_some_and(|objects| (objects.oldest.name.base..objects.head.name.end).contains(&offset))
         };
-        let Some(state) = image.tiered(key).filter(is_uploaded).cloned() else { return Ok(Bytes::new()) };
+        let Some(state) = image.bucket_state(key).filter(is_uploaded).cloned() else { return Ok(Bytes::new()) };
         let source = self.0.get().ok_or_else(|| NO_STORE.to_owned())?;
         let read = tokio::time::timeout(READ_TIMEOUT, source.read(key, state, offset)).await;
         read.unwrap_or_else(|_| Err(format!("the store did not respond within {READ_TIMEOUT:?}")))

@@ -11,7 +11,7 @@ use std::sync::Arc;
 use odradek_disk::DiskError;
 use odradek_metadata::{Image, PartitionImage, TopicImage, effective_min_isr};
 use odradek_model::{
-    BrokerId, CleanupPolicy, LeaderEpoch, ThrottledReplicas, TieredState, TopicDefaults, TopicIdPartition,
+    BrokerId, BucketState, CleanupPolicy, LeaderEpoch, ThrottledReplicas, TopicDefaults, TopicIdPartition,
     TopicSettings,
 };
 use odradek_partition::{Followership, Leadership, RoleChange};
@@ -60,7 +60,7 @@ pub struct TieredDelta<'a> {
     /// The partition.
     pub key: TopicIdPartition,
     /// Its state, if it has ever been tiered.
-    pub state: Option<&'a Arc<TieredState>>,
+    pub state: Option<&'a Arc<BucketState>>,
     /// Its leader epoch in the same image.
     pub leader_epoch: LeaderEpoch,
 }
@@ -126,8 +126,8 @@ impl<'a> MetadataDelta<'a> {
             let settings = LocalSettings::new(local, topic, defaults, planted);
             for (index, partition) in topic.partitions.iter().enumerate() {
                 let key = TopicIdPartition { topic: id, partition: index as i32 };
-                let state = topic.tiered(key.partition);
-                let known_state = known.and_then(|known| known.tiered(key.partition));
+                let state = topic.bucket_state(key.partition);
+                let known_state = known.and_then(|known| known.bucket_state(key.partition));
                 if state.map(Arc::as_ptr) != known_state.map(Arc::as_ptr) && partition.replicas.contains(&local) {
                     tiered.push(TieredDelta { key, state, leader_epoch: partition.leader_epoch });
                 }
@@ -243,7 +243,7 @@ pub trait MetadataApplier {
     /// Deletes the folders of closed replicas.
     fn delete_folders(&mut self, closed: Vec<Self::Closed>);
 
-    /// Calls [`odradek_partition::Partition::set_tiered`] if the replica is open.
+    /// Calls [`odradek_partition::Partition::set_bucket_state`] if the replica is open.
     fn update_tiered_state(&mut self, change: TieredDelta<'_>);
 
     /// Opens and changes replicas, concurrently if wanted. Returns whether the checkpoints are wrong about a new one.

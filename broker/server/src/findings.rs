@@ -58,7 +58,7 @@ impl Broker {
     /// A store that topics depend on, but that was removed from the configuration, is reported as a failing one.
     fn report_without_store(&self) -> TieredStorageReport {
         let image = self.image();
-        let mut states = image.topics().flat_map(|topic| topic.tiered_partitions());
+        let mut states = image.topics().flat_map(|topic| topic.bucket_states());
         if !image.uses_tiering() || !states.any(|(_, state)| state.phase.is_tiered()) {
             return TieredStorageReport::default();
         }

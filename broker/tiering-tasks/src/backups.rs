@@ -1,9 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Finds, describes and verifies the backups in a store, without a broker.
+//! Finds, describes and verifies the backups in a store, without a broker. The module `download` restores a replica from one.
 //!
 //! A backup is one snapshot of a cluster's metadata, together with the objects that its committed heads lead to. The module
 //! `snapshots` chooses and reads the snapshot, and `walk` checks the objects. A restore uses the same two modules, so
 //! [`Backups::verify`] finds any damage that would stop it.
+pub(crate) mod download;
 pub(crate) mod parallel;
 pub(crate) mod snapshots;
 pub(crate) mod walk;
@@ -138,14 +139,14 @@ impl TopicBackup {
     }
 
     fn new(topic: &TopicImage) -> Self {
-        let kind = match topic.tiered(0).filter(|_| topic.is_protected()) {
+        let kind = match topic.bucket_state(0).filter(|_| topic.is_protected()) {
             Some(state) if state.phase.is_backup() => "backup",
             Some(_) => "tiered",
             None => "unprotected",
         };
-        let bytes = topic.tiered_partitions().map(|(_, state)| state.remote_bytes()).fold(0, u64::saturating_add);
+        let bytes = topic.bucket_states().map(|(_, state)| state.remote_bytes()).fold(0, u64::saturating_add);
         let offsets = (0..topic.partitions.len() as i32)
-            .map(|partition| topic.tiered(partition).map_or(0..0, |state| state.log_start.0..state.tiered_end()));
+            .map(|partition| topic.bucket_state(partition).map_or(0..0, |state| state.log_start.0..state.tiered_end()));
         Self { name: topic.name.to_string(), kind, bytes, offsets: offsets.collect() }
     }
 }

@@ -324,7 +324,9 @@ impl Bucket {
 
     fn note_read(&self, key: &str, range: Range<u64>, error: Option<&RemoteError>, answers_before: u64) {
         let read = match parse_key(key) {
-            ParsedKey::Object(partition, name) => Some(ObjectRead { partition, object_id: name.id, range }),
+            ParsedKey::Object(partition, name) | ParsedKey::Substitute(partition, name) => {
+                Some(ObjectRead { partition, object_id: name.id, range })
+            }
             ParsedKey::Snapshot(_) | ParsedKey::Probe | ParsedKey::Unknown => None,
         };
         let Some(RemoteError::Unavailable(error)) = error else {

@@ -11,7 +11,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use odradek_model::{ObjectEntry, ObjectName, Offset, TieredState, TopicId, TopicIdPartition};
+use odradek_model::{BucketState, ObjectEntry, ObjectName, Offset, TopicId, TopicIdPartition};
 use odradek_tiering::keys::{ParsedKey, object_key, parse_key, partition_prefix};
 use odradek_tiering::reads::{Load, LoadPart, Loaded};
 use odradek_tiering::{
@@ -127,7 +127,7 @@ pub(crate) async fn rewind_over_given_up(
 pub(crate) async fn entries_from(
     bucket: &Bucket,
     key: TopicIdPartition,
-    state: &TieredState,
+    state: &BucketState,
     mut offset: Offset,
 ) -> Result<(Offset, Vec<ObjectEntry>), RemoteError> {
     loop {
@@ -153,7 +153,7 @@ pub(crate) async fn entries_from(
 ///
 /// # Errors
 /// Fails if the store is unavailable.
-pub async fn read_list(bucket: &Bucket, key: TopicIdPartition, state: &TieredState) -> Result<ObjectList, RemoteError> {
+pub async fn read_list(bucket: &Bucket, key: TopicIdPartition, state: &BucketState) -> Result<ObjectList, RemoteError> {
     let Some(objects) = &state.objects else { return Ok(ObjectList::new(usize::MAX)) };
     match read_nearest_list(bucket, key, &objects.head, state.log_start.0).await {
         Ok(NearestList { mut list, .. }) => {
@@ -172,7 +172,7 @@ pub async fn read_list(bucket: &Bucket, key: TopicIdPartition, state: &TieredSta
 pub(crate) async fn has_vanished(
     bucket: &Bucket,
     key: TopicIdPartition,
-    state: &TieredState,
+    state: &BucketState,
 ) -> Result<bool, RemoteError> {
     if state.objects.is_none_or(|objects| objects.head.name.base <= state.log_start.0) {
         return Ok(false);
@@ -195,7 +195,7 @@ pub(crate) async fn has_vanished(
 pub async fn entries_at(
     bucket: &Bucket,
     key: TopicIdPartition,
-    state: &TieredState,
+    state: &BucketState,
     offset: Offset,
 ) -> Result<Vec<ObjectEntry>, RemoteError> {
     look_up(bucket, key, state, offset).await?.map_err(|unusable| unusable.error)
@@ -205,7 +205,7 @@ pub async fn entries_at(
 pub(crate) async fn look_up(
     bucket: &Bucket,
     key: TopicIdPartition,
-    state: &TieredState,
+    state: &BucketState,
     offset: Offset,
 ) -> Result<Result<Vec<ObjectEntry>, UnusableList>, RemoteError> {
     let offset = offset.max(state.log_start.0);

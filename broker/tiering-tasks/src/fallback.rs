@@ -4,7 +4,7 @@
 //! A *fallback* is an object that only a listing leads to. It is either a [substitute](odradek_tiering::substitute), or an intact
 //! object that only lost lists have named. The metadata vouches for neither, so each has to show that it fits the chain.
 use odradek_log::LeaderEpochs;
-use odradek_model::{ObjectEntry, ObjectName, Offset, TieredState, TopicIdPartition};
+use odradek_model::{BucketState, ObjectEntry, ObjectName, Offset, TopicIdPartition};
 use odradek_tiering::Footer;
 use odradek_tiering::keys::{ParsedKey, object_key, parse_key, partition_prefix, substitute_prefix};
 use odradek_tiering::substitute::{SUBSTITUTE_EPOCH, is_substitute_for};
@@ -33,7 +33,7 @@ pub(crate) fn if_readable<T>(result: Result<T, RemoteError>) -> Result<Option<T>
 pub(crate) async fn find(
     bucket: &Bucket,
     key: TopicIdPartition,
-    state: &TieredState,
+    state: &BucketState,
     offset: Offset,
 ) -> Result<Option<ObjectEntry>, RemoteError> {
     if let Some(footer) = find_substitute(bucket, key, state, offset).await? {
@@ -47,7 +47,7 @@ pub(crate) async fn find(
 pub(crate) async fn find_substitute(
     bucket: &Bucket,
     key: TopicIdPartition,
-    state: &TieredState,
+    state: &BucketState,
     offset: Offset,
 ) -> Result<Option<Footer>, RemoteError> {
     let (generation, end) = (state.generation, offset.saturating_add(1));
@@ -83,7 +83,7 @@ pub(crate) async fn find_substitute(
 async fn fits_chain(
     bucket: &Bucket,
     key: TopicIdPartition,
-    state: &TieredState,
+    state: &BucketState,
     substitute: &ObjectName,
 ) -> Result<bool, RemoteError> {
     let mut offset = substitute.end - 1;
@@ -102,7 +102,7 @@ async fn fits_chain(
 pub(crate) async fn find_head_substitute(
     bucket: &Bucket,
     key: TopicIdPartition,
-    state: &TieredState,
+    state: &BucketState,
 ) -> Result<Option<Footer>, RemoteError> {
     Box::pin(find_substitute(bucket, key, state, state.tiered_end() - 1)).await
 }
@@ -111,7 +111,7 @@ pub(crate) async fn find_head_substitute(
 pub(crate) async fn read_epochs(
     bucket: &Bucket,
     key: TopicIdPartition,
-    state: &TieredState,
+    state: &BucketState,
 ) -> Result<Option<LeaderEpochs>, RemoteError> {
     let Some(head) = state.objects.map(|objects| objects.head) else { return Ok(None) };
     let footer = match if_readable(chain::read_footer(bucket, key, head.name, head.size).await)? {
@@ -125,7 +125,7 @@ pub(crate) async fn read_epochs(
 pub(crate) async fn find_unlisted_group(
     bucket: &Bucket,
     key: TopicIdPartition,
-    state: &TieredState,
+    state: &BucketState,
     offset: Offset,
 ) -> Result<Option<ObjectEntry>, RemoteError> {
     Ok(chain::look_up(bucket, key, state, offset).await?.err().map(|unusable| unusable.group))
@@ -136,7 +136,7 @@ pub(crate) async fn find_unlisted_group(
 async fn find_unlisted(
     bucket: &Bucket,
     key: TopicIdPartition,
-    state: &TieredState,
+    state: &BucketState,
     offset: Offset,
 ) -> Result<Option<ObjectEntry>, RemoteError> {
     let Some(objects) = state.objects.filter(|_| state.phase.is_tiered()) else { return Ok(None) };
@@ -171,7 +171,7 @@ async fn find_unlisted(
 async fn list_objects_at(
     bucket: &Bucket,
     key: TopicIdPartition,
-    state: &TieredState,
+    state: &BucketState,
     offset: Offset,
 ) -> Result<Vec<(ObjectName, u64)>, RemoteError> {
     let key_before =
@@ -204,7 +204,7 @@ async fn list_objects_at(
 pub(crate) async fn is_loss_replaced(
     bucket: &Bucket,
     key: TopicIdPartition,
-    state: &TieredState,
+    state: &BucketState,
     offset: Offset,
 ) -> Result<bool, RemoteError> {
     let mut next = offset;

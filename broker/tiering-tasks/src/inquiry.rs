@@ -4,7 +4,7 @@ use std::ops::Range;
 use std::time::Duration;
 
 use odradek_metadata::BucketConflict;
-use odradek_model::{ADOPT_STALL_ID, BrokerId, ObjectName, Offset, TieredState, TopicIdPartition};
+use odradek_model::{ADOPT_STALL_ID, BrokerId, BucketState, ObjectName, Offset, TopicIdPartition};
 use odradek_replication_tasks::replication::ReplicaClient;
 use odradek_tiering::keys::{ParsedKey, object_key, parse_key, partition_prefix};
 use odradek_tiering::upload::{Inquiry, MissingReason, ReplicaAnswer, Survey, Verdict};
@@ -19,7 +19,7 @@ use crate::context::Context;
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Carries out an inquiry.
-pub(crate) async fn run(context: &Context, key: TopicIdPartition, state: &TieredState, inquiry: Inquiry) -> Verdict {
+pub(crate) async fn run(context: &Context, key: TopicIdPartition, state: &BucketState, inquiry: Inquiry) -> Verdict {
     let Some(mut answers) = other_replicas(context, key) else { return Verdict::Wait };
     let offset = inquiry.missing.offset;
     for answer in &mut answers {
@@ -101,7 +101,7 @@ struct Found {
 async fn search_bucket(
     bucket: &Bucket,
     key: TopicIdPartition,
-    state: &TieredState,
+    state: &BucketState,
     offsets: Range<Offset>,
 ) -> Result<Option<Found>, RemoteError> {
     // Keys sort by generation and base offset, so all objects that continue or replace the chain come after its head.
@@ -158,7 +158,7 @@ mod tests {
 
     use bytes::Bytes;
     use odradek_metadata::BrokerSettings;
-    use odradek_model::{ClusterId, LogStart, TieredPhase, Timestamp, TopicId};
+    use odradek_model::{BucketPhase, ClusterId, LogStart, TieredPhase, Timestamp, TopicId};
     use odradek_objects::{MemoryStore, StoreErrorKind};
     use odradek_platform::clock::Clock;
     use odradek_records::{BatchBuilder, BatchOptions};
@@ -201,8 +201,8 @@ mod tests {
             let (object, _) = builder.finish(KEY, name, &ObjectList::new(2), state, 0).unwrap();
             bucket.put(&object_key(KEY, &name), object).await?;
         }
-        let state = TieredState {
-            phase: TieredPhase::Active,
+        let state = BucketState {
+            phase: BucketPhase::Tiered(TieredPhase::Active),
             generation: 2,
             version: 0,
             log_start: LogStart(0),

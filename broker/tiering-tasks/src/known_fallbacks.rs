@@ -2,7 +2,7 @@
 //! Remembers the [fallbacks](crate::fallback) that a broker has found or uploaded, so that reads need no further listing.
 use std::collections::VecDeque;
 
-use odradek_model::{ObjectEntry, ObjectName, Offset, TieredState, TopicIdPartition};
+use odradek_model::{BucketState, ObjectEntry, ObjectName, Offset, TopicIdPartition};
 use odradek_tiering::reads::ChainId;
 use odradek_tiering::substitute::is_substitute;
 use parking_lot::Mutex;
@@ -16,13 +16,13 @@ pub(crate) struct KnownFallbacks(Mutex<VecDeque<(ChainId, ObjectEntry)>>);
 
 impl KnownFallbacks {
     /// The newest fallback that contains `offset`.
-    pub(crate) fn get(&self, key: TopicIdPartition, state: &TieredState, offset: Offset) -> Option<ObjectEntry> {
+    pub(crate) fn get(&self, key: TopicIdPartition, state: &BucketState, offset: Offset) -> Option<ObjectEntry> {
         let chain = ChainId::of(key, state.objects.as_ref()?);
         let known = self.0.lock();
         known.iter().rev().find(|(id, entry)| *id == chain && contains(&entry.name, offset)).map(|(_, entry)| *entry)
     }
 
-    pub(crate) fn insert(&self, key: TopicIdPartition, state: &TieredState, entry: ObjectEntry) {
+    pub(crate) fn insert(&self, key: TopicIdPartition, state: &BucketState, entry: ObjectEntry) {
         let Some(objects) = &state.objects else { return };
         self.remove(&entry.name);
         let mut known = self.0.lock();

@@ -365,7 +365,7 @@ impl RemoteReads {
         }
         // A slow reader may still ask for an object that the bucket manager has rightly deleted.
         let image = self.parts.metadata.image();
-        if let Some(state) = image.tiered(load.partition())
+        if let Some(state) = image.bucket_state(load.partition())
             && state.generation <= load.entry.name.generation
             && state.log_start.0 < load.end()
             && state.objects.is_none_or(|objects| objects.head.merges <= load.merges)

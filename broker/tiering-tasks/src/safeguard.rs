@@ -10,7 +10,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use odradek_log::{LogReader, ProducerSnapshot, ReadError};
 use odradek_metadata::BrokerSettings;
-use odradek_model::{ObjectEntry, Offset, PARTITION_EPOCH_JUMP, Planted, TieredState, TopicIdPartition};
+use odradek_model::{BucketState, ObjectEntry, Offset, PARTITION_EPOCH_JUMP, Planted, TopicIdPartition};
 use odradek_platform::clock::{Clock, Random};
 use odradek_platform::threads::on_blocking_thread;
 use odradek_records::Batches;
@@ -267,7 +267,7 @@ impl Safeguard {
 }
 
 /// Blocks.
-fn compare_sizes(log: &LocalLog, state: &TieredState, Lost { entry, is_group }: Lost) -> SizeComparison {
+fn compare_sizes(log: &LocalLog, state: &BucketState, Lost { entry, is_group }: Lost) -> SizeComparison {
     let compare = |offsets: Range<Offset>, bytes: u64| {
         let is_local = log.reader.local_start().0 <= offsets.start && offsets.end <= log.end;
         is_local.then(|| has_size(&log.reader, offsets, bytes))

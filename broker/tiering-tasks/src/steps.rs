@@ -7,7 +7,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use odradek_log::LeaderEpochs;
-use odradek_model::{BrokerEpoch, BrokerId, LeaderEpoch, LocalStart, Offset, TieredState, TopicId, TopicIdPartition};
+use odradek_model::{BrokerEpoch, BrokerId, BucketState, LeaderEpoch, LocalStart, Offset, TopicId, TopicIdPartition};
 use odradek_peers::PeerLane;
 use odradek_platform::threads::on_blocking_thread;
 use odradek_replication_tasks::Replica;
@@ -15,8 +15,8 @@ use odradek_tiering::upload::backup_diverges;
 use odradek_wire::private::{BackupStepRequest, BackupStepResponse, StepPartition};
 use tokio::time::timeout;
 
+use crate::backups::download::Downloads;
 use crate::context::Context;
-use crate::download::Downloads;
 
 /// How long a broker may take for one request.
 const STEP_TIMEOUT: Duration = Duration::from_secs(10);
@@ -193,7 +193,7 @@ fn request_flush(context: &Context, key: TopicIdPartition, leader_epoch: LeaderE
 
 /// Whether the committed chain begins at the log start, and has not diverged from the log.
 fn is_prefix_of_log(
-    state: &TieredState,
+    state: &BucketState,
     leader_epoch: LeaderEpoch,
     local_start: LocalStart,
     log_end: Offset,
@@ -235,7 +235,7 @@ where
 
 #[cfg(test)]
 mod tests {
-    use odradek_model::{LogStart, TieredObjects, TieredPhase};
+    use odradek_model::{BackupPhase, BucketPhase, LogStart, TieredObjects, TieredPhase};
 
     use super::*;
 
@@ -257,14 +257,19 @@ mod tests {
 
     #[test]
     fn a_flush_waits_while_a_backup_contains_deleted_or_truncated_records() {
-        use TieredPhase::{Active, Backup};
+        use BackupPhase::Uploading;
+        use BucketPhase::{Backup, Tiered};
+        use TieredPhase::Active;
         let mut objects = TieredObjects::default();
         objects.head.name.end = 50;
-        for (phase, start, end, is_prefix) in
-            [(Backup, 10, 50, true), (Backup, 20, 50, false), (Backup, 10, 40, false), (Active, 20, 50, true)]
-        {
+        for (phase, start, end, is_prefix) in [
+            (Backup(Uploading), 10, 50, true),
+            (Backup(Uploading), 20, 50, false),
+            (Backup(Uploading), 10, 40, false),
+            (Tiered(Active), 20, 50, true),
+        ] {
             let state =
-                TieredState { phase, generation: 2, version: 0, log_start: LogStart(10), objects: Some(objects) };
+                BucketState { phase, generation: 2, version: 0, log_start: LogStart(10), objects: Some(objects) };
             assert_eq!(is_prefix_of_log(&state, 0, LocalStart(start), end, &LeaderEpochs::default()), is_prefix);
         }
     }

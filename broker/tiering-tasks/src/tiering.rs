@@ -26,7 +26,7 @@ use crate::bucket_manager::{BackupStatus, BucketManager, BucketManagerStatus, Ma
 use crate::context::{Backlog, Context};
 use crate::format_check::FormatCheck;
 use crate::reads::{RemoteReads, RemoteReadsParts};
-use crate::restore::BucketRepairSource;
+use crate::replica_source::BucketRepairSource;
 use crate::safeguard::Safeguard;
 use crate::steps::{BrokerSteps, LowerOffsets};
 use crate::{probe, scheduler};

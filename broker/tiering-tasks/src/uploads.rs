@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use odradek_log::{ProducerSnapshot, ReadError};
-use odradek_model::{LeaderEpoch, ObjectEntry, Timestamp};
+use odradek_model::{LeaderEpoch, ObjectEntry, Offset, Timestamp};
 use odradek_platform::threads::finished;
 use odradek_replication_tasks::{Replica, TieredFacts};
 use odradek_tiering::keys::object_key;
@@ -21,7 +21,7 @@ use crate::context::Context;
 use crate::job_queue::BackOff;
 use crate::log_reads::{FillError, fill};
 use crate::merges::merge_into;
-use crate::restore::producers_of;
+use crate::replica_source::producers_of;
 
 /// Why no object was built.
 #[derive(Debug, thiserror::Error)]

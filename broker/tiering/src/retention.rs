@@ -10,7 +10,7 @@ use std::ops::Range;
 
 use odradek_log::SegmentSpan;
 use odradek_model::{
-    ObjectEntry, ObjectName, Offset, Planted, TieredObjects, TieredState, Timestamp, TopicIdPartition, TopicSettings,
+    BucketState, ObjectEntry, ObjectName, Offset, Planted, TieredObjects, Timestamp, TopicIdPartition, TopicSettings,
 };
 
 use crate::PlantedBug;
@@ -137,7 +137,7 @@ pub fn needs_early_roll(segments: &[SegmentSpan], uploaded_end: Offset, min_byte
 /// The parts of a leader's log that retention depends on.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct RetainedLog<'a> {
-    pub(crate) state: &'a TieredState,
+    pub(crate) state: &'a BucketState,
     pub(crate) segments: &'a [SegmentSpan],
     pub(crate) high_watermark: Offset,
     /// The log's estimate of the local bytes above the tiered end.
@@ -194,7 +194,7 @@ impl Retention {
     }
 
     /// Supplies the entries that were read from the list of `state`. Returns whether a valid one contains `offset`.
-    pub fn add_entries(&mut self, state: &TieredState, offset: Offset, mut entries: Vec<ObjectEntry>) -> bool {
+    pub fn add_entries(&mut self, state: &BucketState, offset: Offset, mut entries: Vec<ObjectEntry>) -> bool {
         let Some(objects) = &state.objects else { return false };
         // They come from the bucket, and the controller would reject each proposal with an entry that contradicts the head.
         let head = &objects.head;
@@ -276,7 +276,7 @@ impl Retention {
     }
 
     /// Lets the wanted log start of a backup follow the log, which applies its own retention.
-    pub(crate) fn follow_log(&mut self, state: &TieredState, local_start: Offset) -> RetentionOutcome {
+    pub(crate) fn follow_log(&mut self, state: &BucketState, local_start: Offset) -> RetentionOutcome {
         // This also forgets a higher start that the leader wanted while the partition was still tiered.
         self.start = local_start.max(state.log_start.0);
         self.trim_entries();
@@ -296,7 +296,7 @@ impl Retention {
 
 #[cfg(test)]
 mod tests {
-    use odradek_model::{LogStart, TieredPhase, TopicId};
+    use odradek_model::{BucketPhase, LogStart, TieredPhase, TopicId};
 
     use super::*;
 
@@ -312,11 +312,11 @@ mod tests {
         SegmentSpan { base, end: base + 10, bytes: 1_000, newest_timestamp: base + 10, last_append_ms: base + 10 }
     }
 
-    fn ten_objects() -> TieredState {
+    fn ten_objects() -> BucketState {
         let objects =
             TieredObjects { head: entry(9), oldest: entry(0), max_timestamp: 100, ..TieredObjects::default() };
-        TieredState {
-            phase: TieredPhase::Active,
+        BucketState {
+            phase: BucketPhase::Tiered(TieredPhase::Active),
             generation: 1,
             version: 1,
             log_start: LogStart(0),

@@ -5,7 +5,7 @@
 //! without a commit. It has the format of an object, but belongs to no chain, and readers use it only where the chain fails.
 
 use odradek_log::LeaderEpochs;
-use odradek_model::{LeaderEpoch, ObjectName, Offset, TieredState};
+use odradek_model::{BucketState, LeaderEpoch, ObjectName, Offset};
 
 /// The leader epoch in the name of each substitute. The controller never raises a partition's epoch that far.
 pub const SUBSTITUTE_EPOCH: LeaderEpoch = LeaderEpoch::MAX;
@@ -54,7 +54,7 @@ pub struct SizeComparison {
 impl SizeComparison {
     /// Whether a substitute from `offset` on cannot bring back a deleted key, although the replicas of a formerly compacted topic
     /// may have compacted to different points. It must neither lack a tombstone, nor add a value whose tombstone the chain lacks.
-    pub fn allows_substitute(self, state: &TieredState, offset: Offset, removal_offset: Offset) -> bool {
+    pub fn allows_substitute(self, state: &BucketState, offset: Offset, removal_offset: Offset) -> bool {
         // A partition in generation 1 was never compacted, so another size means other records.
         if state.generation == 1 {
             return self.is_object_equal != Some(false);

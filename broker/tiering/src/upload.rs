@@ -19,8 +19,8 @@ use std::ops::Range;
 use odradek_log::{LeaderEpochs, SegmentSpan};
 use odradek_metadata::TieredChange;
 use odradek_model::{
-    BrokerId, LeaderEpoch, LocalStart, MonotonicTime, ObjectEntry, ObjectName, Offset, Planted, TieredPhase,
-    TieredState, Timestamp, TopicSettings,
+    BackupPhase, BrokerId, BucketPhase, BucketState, LeaderEpoch, LocalStart, MonotonicTime, ObjectEntry, ObjectName,
+    Offset, Planted, TieredPhase, Timestamp, TopicSettings,
 };
 
 use self::backup::Backup;
@@ -76,7 +76,7 @@ impl UploadRules {
 #[derive(Clone, Copy, Debug)]
 pub struct LeaderFacts<'a> {
     /// The committed state.
-    pub state: &'a TieredState,
+    pub state: &'a BucketState,
     /// The settings of the topic.
     pub settings: &'a TopicSettings,
     /// The rules of the broker.
@@ -271,25 +271,31 @@ impl TieredLeader {
         }
         let state = facts.state;
         self.position = None;
-        if !matches!(state.phase, TieredPhase::Active | TieredPhase::Backup) || facts.rules.has_conflict {
+        if !matches!(
+            state.phase,
+            BucketPhase::Tiered(TieredPhase::Active) | BucketPhase::Backup(BackupPhase::Uploading)
+        ) || facts.rules.has_conflict
+        {
             // The controller accepts no new head now.
             self.drop_uploads();
             self.blocked = None;
         }
         let mut steps = LeaderSteps::default();
         let change = match state.phase {
-            TieredPhase::Starting | TieredPhase::Stopping => {
+            BucketPhase::Tiered(TieredPhase::Starting | TieredPhase::Stopping) => {
                 self.visit_switch(&facts, &mut steps).map(TieredChange::Commit)
             }
             // This phase lasts for as long as a broker is down, so retention and DeleteRecords have to work in it.
-            TieredPhase::Backfilling => {
+            BucketPhase::Tiered(TieredPhase::Backfilling) => {
                 self.apply_retention(&facts, &mut steps);
                 let trimmed = self.uncommitted.next_state(state, &self.retention, 0);
                 trimmed.or_else(|| self.visit_switch(&facts, &mut steps)).map(TieredChange::Commit)
             }
-            TieredPhase::Disabled | TieredPhase::Restoring => None,
-            TieredPhase::Backup => self.visit_backup(&facts, bytes_from, &mut steps).map(TieredChange::Commit),
-            TieredPhase::Active => self.visit_active(&facts, bytes_from, &mut steps),
+            BucketPhase::Disabled | BucketPhase::Backup(BackupPhase::Restoring) => None,
+            BucketPhase::Backup(BackupPhase::Uploading) => {
+                self.visit_backup(&facts, bytes_from, &mut steps).map(TieredChange::Commit)
+            }
+            BucketPhase::Tiered(TieredPhase::Active) => self.visit_active(&facts, bytes_from, &mut steps),
         };
         self.propose(change, &facts, &mut steps);
         steps
@@ -411,7 +417,7 @@ impl TieredLeader {
     }
 
     fn next_position(&self, facts: &LeaderFacts<'_>) -> ChainPosition {
-        let TieredState { generation, log_start, objects, .. } = *facts.state;
+        let BucketState { generation, log_start, objects, .. } = *facts.state;
         if let Some(last) = self.uncommitted.last() {
             return ChainPosition::after(last);
         }

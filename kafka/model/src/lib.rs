@@ -52,8 +52,8 @@ pub use quorum::{BrokerIncarnation, LogPosition, ProbeOutcome, Promise, QuorumId
 pub use setting_kind::{SettingKind, SettingSupport};
 pub use throttled_replicas::ThrottledReplicas;
 pub use tiered::{
-    LocalStart, LogStart, ObjectEntry, ObjectName, PARTITION_EPOCH_JUMP, SnapshotName, TieredObjects, TieredPhase,
-    TieredState,
+    BackupPhase, BucketPhase, BucketState, LocalStart, LogStart, ObjectEntry, ObjectName, PARTITION_EPOCH_JUMP,
+    SnapshotName, TieredObjects, TieredPhase,
 };
 pub use time::MonotonicTime;
 pub use topic_name::{MAX_TOPIC_NAME_LENGTH, METADATA_TOPIC, TopicName, TopicNameError};

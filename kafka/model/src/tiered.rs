@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! What the cluster metadata stores about a partition whose older records are in a bucket (tiered storage, KIP-405).
+//! What the cluster metadata stores about a partition that has objects in a bucket: its older records (tiered storage, KIP-405),
+//! or a backup.
 //!
 //! Each object holds one range of offsets, and names the object that it continues. The objects of a partition thus form
 //! a *chain*, whose newest object is the *head*. The end of the head is the *tiered end*.
@@ -21,7 +22,7 @@ pub struct LocalStart(pub Offset);
 /// Identifies an object among the objects of its partition. Names sort in the same order as their keys.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
 pub struct ObjectName {
-    /// The [generation](TieredState::generation) of the object's chain.
+    /// The [generation](BucketState::generation) of the object's chain.
     pub generation: u32,
     /// The tiered end that the object continues. Its first batch may begin below or above this offset.
     pub base: Offset,
@@ -90,7 +91,7 @@ pub struct TieredObjects {
     pub is_adopted: bool,
 }
 
-/// How far a partition has followed its topic's setting `remote.storage.enable`, or the state of its backup.
+/// How far a tiered partition has followed its topic's setting `remote.storage.enable`.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub enum TieredPhase {
     /// Tiered storage was switched on, and the leader has not committed the log start yet.
@@ -101,41 +102,67 @@ pub enum TieredPhase {
     Stopping,
     /// Tiered storage is off, and replicas that begin above the new log start copy the records that they lack.
     Backfilling,
-    /// The partition behaves like one that was never tiered, except that the stored log start remains a lower bound.
-    Disabled,
-    /// The partition behaves as in `Disabled`, but its leader uploads a copy of the log, which only a restore reads.
-    Backup,
+}
+
+/// The direction in which a partition's backup is copied.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
+pub enum BackupPhase {
+    /// The leader uploads a copy of the log.
+    Uploading,
     /// All replicas download the backup. None of them leads or follows until all have finished.
     Restoring,
 }
 
-impl TieredPhase {
+/// What a partition uses the bucket for. It compares equal to the [`TieredPhase`] or [`BackupPhase`] that it contains.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
+pub enum BucketPhase {
+    /// The objects are a part of the partition, and may be the only copy of its older records.
+    Tiered(TieredPhase),
+    /// The objects are a copy that only a restore reads. Otherwise the partition behaves as in `Disabled`.
+    Backup(BackupPhase),
+    /// The partition behaves like one that never used the bucket, except that the stored log start remains a lower bound.
+    Disabled,
+}
+
+impl BucketPhase {
     /// Whether tiered storage is on for the partition, or is being switched.
     pub fn is_tiered(self) -> bool {
-        self.is_switched_on() || self.is_switching_off()
+        matches!(self, Self::Tiered(_))
     }
 
     /// Whether the partition uploads its records as tiered ones, or is about to.
     pub fn is_switched_on(self) -> bool {
-        matches!(self, Self::Starting | Self::Active)
+        matches!(self, Self::Tiered(TieredPhase::Starting | TieredPhase::Active))
     }
 
     /// Whether the partition is leaving tiered storage. Its oldest records may have only one copy meanwhile.
     pub fn is_switching_off(self) -> bool {
-        matches!(self, Self::Stopping | Self::Backfilling)
+        matches!(self, Self::Tiered(TieredPhase::Stopping | TieredPhase::Backfilling))
     }
 
     /// Whether the partition's objects are a backup, which no Fetch reads.
     pub fn is_backup(self) -> bool {
-        matches!(self, Self::Backup | Self::Restoring)
+        matches!(self, Self::Backup(_))
+    }
+}
+
+impl PartialEq<TieredPhase> for BucketPhase {
+    fn eq(&self, phase: &TieredPhase) -> bool {
+        *self == Self::Tiered(*phase)
+    }
+}
+
+impl PartialEq<BackupPhase> for BucketPhase {
+    fn eq(&self, phase: &BackupPhase) -> bool {
+        *self == Self::Backup(*phase)
     }
 }
 
 /// The state of a partition that is tiered or backed up, or once was.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
-pub struct TieredState {
-    /// Whether tiered storage is on, off, or being switched.
-    pub phase: TieredPhase,
+pub struct BucketState {
+    /// Whether the partition is tiered, has a backup, or neither.
+    pub phase: BucketPhase,
     /// Rises whenever all objects are given up or replaced. The bucket manager deletes the objects of
     /// older generations.
     pub generation: u32,
@@ -147,7 +174,7 @@ pub struct TieredState {
     pub objects: Option<TieredObjects>,
 }
 
-impl TieredState {
+impl BucketState {
     /// The offset at which the next upload begins.
     pub fn tiered_end(&self) -> Offset {
         self.objects.as_ref().map_or(self.log_start.0, |objects| objects.head.name.end)
@@ -169,12 +196,8 @@ impl TieredState {
 
     /// The log start that a replica with this local start shows to clients.
     pub fn effective_start(&self, local: LocalStart) -> LogStart {
-        match self.phase {
-            TieredPhase::Active | TieredPhase::Stopping | TieredPhase::Backfilling => self.log_start,
-            TieredPhase::Starting | TieredPhase::Disabled | TieredPhase::Backup | TieredPhase::Restoring => {
-                self.log_start.max(LogStart(local.0))
-            }
-        }
+        let is_committed = self.phase.is_tiered() && self.phase != TieredPhase::Starting;
+        if is_committed { self.log_start } else { self.log_start.max(LogStart(local.0)) }
     }
 
     /// This state with a log start of at least `start`. The chain is dropped if the log start reaches its end.
@@ -192,7 +215,7 @@ impl TieredState {
         if self.log_start.0 < 0 {
             return Err("the log start is negative");
         }
-        if self.phase == TieredPhase::Restoring && self.objects.is_none() {
+        if self.phase == BackupPhase::Restoring && self.objects.is_none() {
             return Err("a restoring partition needs objects");
         }
         let Some(TieredObjects { head, oldest, .. }) = &self.objects else { return Ok(()) };
@@ -225,7 +248,7 @@ mod tests {
     use super::*;
 
     /// A chain from 10 to 40 with ten bytes for each offset, and the log start 15.
-    fn state() -> TieredState {
+    fn state() -> BucketState {
         let entry = |base: Offset| ObjectEntry {
             name: ObjectName { generation: 1, base, end: base + 10, ..ObjectName::default() },
             record_bytes: 100,
@@ -233,7 +256,13 @@ mod tests {
             ..ObjectEntry::default()
         };
         let objects = Some(TieredObjects { head: entry(30), oldest: entry(10), ..TieredObjects::default() });
-        TieredState { phase: TieredPhase::Active, generation: 1, version: 0, log_start: LogStart(15), objects }
+        BucketState {
+            phase: BucketPhase::Tiered(TieredPhase::Active),
+            generation: 1,
+            version: 0,
+            log_start: LogStart(15),
+            objects,
+        }
     }
 
     #[test]
@@ -247,17 +276,19 @@ mod tests {
 
     #[test]
     fn the_local_start_counts_only_before_and_after_tiering() {
-        use TieredPhase::{Active, Backfilling, Backup, Disabled, Restoring, Starting, Stopping};
+        use BackupPhase::{Restoring, Uploading};
+        use BucketPhase::{Backup, Disabled, Tiered};
+        use TieredPhase::{Active, Backfilling, Starting, Stopping};
         for (phase, expected) in [
-            (Starting, 20),
-            (Active, 15),
-            (Stopping, 15),
-            (Backfilling, 15),
+            (Tiered(Starting), 20),
+            (Tiered(Active), 15),
+            (Tiered(Stopping), 15),
+            (Tiered(Backfilling), 15),
             (Disabled, 20),
-            (Backup, 20),
-            (Restoring, 20),
+            (Backup(Uploading), 20),
+            (Backup(Restoring), 20),
         ] {
-            let state = TieredState { phase, objects: None, ..state() };
+            let state = BucketState { phase, objects: None, ..state() };
             assert_eq!(state.effective_start(LocalStart(20)), LogStart(expected), "{phase:?}");
             assert_eq!(state.effective_start(LocalStart(5)), LogStart(15), "{phase:?}");
         }
@@ -266,12 +297,12 @@ mod tests {
     #[test]
     fn contradictions_are_found() {
         for invalid in [
-            TieredState { phase: TieredPhase::Stopping, ..state() },
-            TieredState { phase: TieredPhase::Restoring, objects: None, ..state() },
-            TieredState { generation: 2, ..state() },
-            TieredState { log_start: LogStart(9), ..state() },
-            TieredState { log_start: LogStart(40), ..state() },
-            TieredState { log_start: LogStart(-1), objects: None, ..state() },
+            BucketState { phase: BucketPhase::Tiered(TieredPhase::Stopping), ..state() },
+            BucketState { phase: BucketPhase::Backup(BackupPhase::Restoring), objects: None, ..state() },
+            BucketState { generation: 2, ..state() },
+            BucketState { log_start: LogStart(9), ..state() },
+            BucketState { log_start: LogStart(40), ..state() },
+            BucketState { log_start: LogStart(-1), objects: None, ..state() },
         ] {
             assert!(invalid.check().is_err(), "{invalid:?}");
         }

@@ -20,7 +20,7 @@ use odradek_metadata::records::{
 };
 use odradek_metadata::{Image, MetadataBatch, MetadataLog, Record, SUPPORTED_FEATURE_LEVEL, begin_restore, bootstrap};
 use odradek_model::{
-    ClusterId, LogStart, Promise, SnapshotName, TieredObjects, TieredPhase, TieredState, TopicIdPartition,
+    BucketPhase, BucketState, ClusterId, LogStart, Promise, SnapshotName, TieredObjects, TieredPhase, TopicIdPartition,
 };
 use odradek_tiering::bucket_manager::{
     Evidence, SNAPSHOT_HEADER_BYTES, decode_snapshot, decode_snapshot_header, encode_snapshot,
@@ -148,8 +148,8 @@ fn uploaded_snapshot(files: &Files) -> Bytes {
     let key = TopicIdPartition { topic: image.topic("topic-2").expect("the topic exists").id, partition: 0 };
     let mut objects = TieredObjects::default();
     (objects.head.name.generation, objects.head.name.end) = (1, 10);
-    let state = TieredState {
-        phase: TieredPhase::Active,
+    let state = BucketState {
+        phase: BucketPhase::Tiered(TieredPhase::Active),
         generation: 1,
         version: 1,
         log_start: LogStart(5),

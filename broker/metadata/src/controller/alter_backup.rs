@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use odradek_model::{
-    BrokerEpoch, BrokerId, SnapshotName, TRANSACTIONS_TOPIC, TieredPhase, TieredState, Timestamp, TopicId,
+    BackupPhase, BrokerEpoch, BrokerId, BucketPhase, BucketState, SnapshotName, TRANSACTIONS_TOPIC, Timestamp, TopicId,
     TopicIdPartition,
 };
 
@@ -73,7 +73,7 @@ pub enum AlterBackup {
         /// The id of the new topic.
         id: TopicId,
         /// The kept states, without the objects that were given up.
-        states: Vec<TieredState>,
+        states: Vec<BucketState>,
         /// Descriptions of the offsets that were given up.
         losses: Vec<String>,
         /// Random seed of replica placement.
@@ -158,14 +158,14 @@ fn switch_on(image: &Image, settings: &ControllerSettings) -> Decision<CommandPr
     });
     // A backup without uploads would keep expired records and deleted keys for ever.
     let excluded = image.topics().filter(|topic| topic.is_copy_disabled());
-    first_batch(begun.chain(drop_backups(excluded.flat_map(|topic| topic.tiered_partitions()))))
+    first_batch(begun.chain(drop_backups(excluded.flat_map(|topic| topic.bucket_states()))))
 }
 
 fn missing_backups(topic: &TopicImage) -> Vec<Record> {
     let records = (0..topic.partitions.len() as i32).filter_map(|partition| {
-        let state = match topic.tiered(partition) {
-            Some(old) if old.phase != TieredPhase::Disabled => return None,
-            old => switched_state(old.map(Arc::as_ref), TieredPhase::Backup),
+        let state = match topic.bucket_state(partition) {
+            Some(old) if old.phase != BucketPhase::Disabled => return None,
+            old => switched_state(old.map(Arc::as_ref), BucketPhase::Backup(BackupPhase::Uploading)),
         };
         Some(state_record(TopicIdPartition { topic: topic.id, partition }, &state))
     });
@@ -173,18 +173,20 @@ fn missing_backups(topic: &TopicImage) -> Vec<Record> {
 }
 
 fn switch_off(image: &Image) -> Decision<CommandProgress> {
-    first_batch(drop_backups(image.topics().flat_map(|topic| topic.tiered_partitions())))
+    first_batch(drop_backups(image.topics().flat_map(|topic| topic.bucket_states())))
 }
 
 fn drop_backups<'a>(
-    states: impl Iterator<Item = (TopicIdPartition, &'a Arc<TieredState>)>,
+    states: impl Iterator<Item = (TopicIdPartition, &'a Arc<BucketState>)>,
 ) -> impl Iterator<Item = Record> {
-    let backups = states.filter(|(_, state)| state.phase == TieredPhase::Backup);
-    backups.map(|(key, old)| state_record(key, &switched_state(Some(&**old), TieredPhase::Disabled)))
+    let backups = states.filter(|(_, state)| state.phase == BackupPhase::Uploading);
+    backups.map(|(key, old)| state_record(key, &switched_state(Some(&**old), BucketPhase::Disabled)))
 }
 
 fn reset(image: &Image, key: TopicIdPartition, generation: u32, highest_listed: u32) -> Result<Vec<Record>, String> {
-    let Some(old) = image.tiered(key).filter(|old| (old.phase, old.generation) == (TieredPhase::Backup, generation))
+    let Some(old) = image
+        .bucket_state(key)
+        .filter(|old| (old.phase, old.generation) == (BucketPhase::Backup(BackupPhase::Uploading), generation))
     else {
         return Ok(Vec::new());
     };
@@ -193,14 +195,14 @@ fn reset(image: &Image, key: TopicIdPartition, generation: u32, highest_listed: 
         let prefix = format!("{}/{:010}", key.topic.0.simple(), key.partition);
         format!("generation {highest} under {prefix} is too high; move its objects out of the bucket")
     })?;
-    Ok(vec![state_record(key, &TieredState { generation, version: old.version + 1, objects: None, ..**old })])
+    Ok(vec![state_record(key, &BucketState { generation, version: old.version + 1, objects: None, ..**old })])
 }
 
 fn end_downloads(image: &Image, settings: &ControllerSettings, partitions: &[DownloadedPartition]) -> Vec<Record> {
     let mut records = Vec::new();
     let mut ended = BTreeSet::new();
     for DownloadedPartition { key, brokers } in partitions.iter().take(MAX_DOWNLOADED_PARTITIONS) {
-        let Some((partition, old)) = image.partition(*key).zip(image.tiered(*key)) else { continue };
+        let Some((partition, old)) = image.partition(*key).zip(image.bucket_state(*key)) else { continue };
         // A restarted broker wipes its log again, so the report of its previous process proves nothing.
         let has_downloaded =
             |id: &BrokerId| image.broker(*id).is_some_and(|broker| brokers.contains(&(*id, broker.epoch)));
@@ -210,8 +212,9 @@ fn end_downloads(image: &Image, settings: &ControllerSettings, partitions: &[Dow
                 && partition.replicas.iter().any(has_downloaded));
         // A replica whose log counts as lost is elected only while the partition is being restored.
         let awaits_election = partition.leader.is_none() && !partition.lost_logs.is_empty();
-        if old.phase == TieredPhase::Restoring && is_complete && !awaits_election && ended.insert(*key) {
-            let state = TieredState { phase: TieredPhase::Backup, version: old.version + 1, ..**old };
+        if old.phase == BackupPhase::Restoring && is_complete && !awaits_election && ended.insert(*key) {
+            let state =
+                BucketState { phase: BucketPhase::Backup(BackupPhase::Uploading), version: old.version + 1, ..**old };
             records.extend([state_record(*key, &state), raise_leader_epoch(*key, partition)]);
         }
     }
@@ -224,6 +227,6 @@ fn end_downloads(image: &Image, settings: &ControllerSettings, partitions: &[Dow
     records
 }
 
-fn state_record(key: TopicIdPartition, state: &TieredState) -> Record {
+fn state_record(key: TopicIdPartition, state: &BucketState) -> Record {
     TieredPartitionRecord::new(key, state).into()
 }

@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 use odradek_model::{
-    BACKUP_ENABLE, LeaderEpoch, LogStart, ProducerId, SnapshotName, TieredObjects, TieredPhase, TopicId,
+    BACKUP_ENABLE, BucketPhase, LeaderEpoch, LogStart, ProducerId, SnapshotName, TieredObjects, TieredPhase, TopicId,
     TopicIdPartition,
 };
 
@@ -138,8 +138,8 @@ fn alter(image: &Image, settings: &ControllerSettings, command: &AlterBucket) ->
 
 fn adopt(image: &Image, adopted: &AdoptedPartition) -> Result<Vec<Record>, &'static str> {
     let key = adopted.key;
-    let (partition, old) = image.partition(key).zip(image.tiered(key)).ok_or("the topic was deleted")?;
-    if (old.phase, old.generation) != (TieredPhase::Active, adopted.generation) {
+    let (partition, old) = image.partition(key).zip(image.bucket_state(key)).ok_or("the topic was deleted")?;
+    if (old.phase, old.generation) != (BucketPhase::Tiered(TieredPhase::Active), adopted.generation) {
         return Err("tiered storage was switched off for the topic");
     }
     let mut new = old.starting_at(adopted.log_start);
@@ -153,7 +153,7 @@ fn adopt(image: &Image, adopted: &AdoptedPartition) -> Result<Vec<Record>, &'sta
     } else if adopted.is_chain_deleted {
         // As after a switch, the leader settles the log start, and uploads its local records again.
         new.generation = new.generation.checked_add(2).ok_or("the partition's generation is too high")?;
-        new.phase = TieredPhase::Starting;
+        new.phase = BucketPhase::Tiered(TieredPhase::Starting);
         new.objects = None;
     }
     if new == **old {

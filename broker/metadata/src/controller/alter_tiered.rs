@@ -7,7 +7,9 @@
 
 use std::collections::BTreeSet;
 
-use odradek_model::{BrokerEpoch, BrokerId, LeaderEpoch, TieredPhase, TieredState, TopicIdPartition};
+use odradek_model::{
+    BackupPhase, BrokerEpoch, BrokerId, BucketPhase, BucketState, LeaderEpoch, TieredPhase, TopicIdPartition,
+};
 use tracing::warn;
 
 use super::partition_change::{Election, PartitionChange};
@@ -51,7 +53,7 @@ pub struct TieredProposal {
 pub enum TieredChange {
     /// Commits this state, which has the next version. If it has a new head or generation during a bucket conflict,
     /// only its log start counts.
-    Commit(TieredState),
+    Commit(BucketState),
     /// Moves the leadership to this in-sync replica, which stores records that the leader lacks.
     HandOver(BrokerId),
     /// Begins a bucket conflict with [`ConflictReason::BucketAhead`], unless there is one already.
@@ -73,7 +75,7 @@ pub(super) fn decide(image: &Image, settings: &ControllerSettings, command: &Alt
         };
         let record = match &proposal.change {
             TieredChange::Commit(new) => match check_commit(settings, proposal, old, new) {
-                Ok(()) if new.phase == TieredPhase::Disabled => {
+                Ok(()) if new.phase == BucketPhase::Disabled => {
                     records.extend(complete_reassignment(image, settings, key));
                     Some(complete_switch_off(image, key, new))
                 }
@@ -110,24 +112,26 @@ fn state_if_current<'a>(
     settings: &ControllerSettings,
     command: &AlterTiered,
     proposal: &TieredProposal,
-) -> Option<&'a TieredState> {
-    let (partition, state) = (image.partition(proposal.key)?, image.tiered(proposal.key)?);
+) -> Option<&'a BucketState> {
+    let (partition, state) = (image.partition(proposal.key)?, image.bucket_state(proposal.key)?);
     let is_leader = image.broker(command.broker_id).is_some_and(|broker| broker.epoch == command.broker_epoch)
         && partition.leader == Some(command.broker_id)
         && partition.leader_epoch == proposal.leader_epoch;
     let is_leader = is_leader || settings.planted.has(PlantedBug::TieredEpochUnchecked);
     let is_current = state.version == proposal.version || settings.planted.has(PlantedBug::TieredVersionUnchecked);
-    (is_leader && is_current && state.phase != TieredPhase::Restoring).then_some(&**state)
+    (is_leader && is_current && state.phase != BackupPhase::Restoring).then_some(&**state)
 }
 
 /// A correct leader passes these checks. They keep a leader's bug from making the bucket manager delete live objects.
 fn check_commit(
     settings: &ControllerSettings,
     proposal: &TieredProposal,
-    old: &TieredState,
-    new: &TieredState,
+    old: &BucketState,
+    new: &BucketState,
 ) -> Result<(), &'static str> {
-    use TieredPhase::{Active, Backfilling, Backup, Disabled, Starting, Stopping};
+    use BackupPhase::Uploading;
+    use BucketPhase::{Backup, Disabled, Tiered};
+    use TieredPhase::{Active, Backfilling, Starting, Stopping};
     let require = |holds: bool, broken: &'static str| if holds { Ok(()) } else { Err(broken) };
     new.check()?;
     if settings.planted.has(PlantedBug::TieredVersionUnchecked) {
@@ -137,17 +141,17 @@ fn check_commit(
     require(
         matches!(
             (old.phase, new.phase),
-            (Starting | Active, Active)
-                | (Stopping | Backfilling, Backfilling)
-                | (Backfilling, Disabled)
-                | (Backup, Backup)
+            (Tiered(Starting | Active), Tiered(Active))
+                | (Tiered(Stopping | Backfilling), Tiered(Backfilling))
+                | (Tiered(Backfilling), Disabled)
+                | (Backup(Uploading), Backup(Uploading))
         ),
         "the phase is wrong",
     )?;
     require(new.log_start >= old.log_start, "the log start falls")?;
     // A backup follows its log, which may have become shorter or empty in an unclean election.
     let is_next_generation = old.generation.checked_add(1) == Some(new.generation);
-    let replaces_backup = old.phase == Backup && is_next_generation;
+    let replaces_backup = old.phase == Backup(Uploading) && is_next_generation;
     require(replaces_backup || new.tiered_end() >= old.tiered_end(), "the tiered end falls")?;
     let Some(objects) = new.objects.filter(|_| has_new_head(old, new)) else {
         let keeps_head = old
@@ -161,7 +165,10 @@ fn check_commit(
         );
     };
     let head = objects.head.name;
-    require(matches!(old.phase, Active | Backup), "the head comes before the log start is committed")?;
+    require(
+        matches!(old.phase, Tiered(Active) | Backup(Uploading)),
+        "the head comes before the log start is committed",
+    )?;
     require(head.leader_epoch == proposal.leader_epoch && !objects.is_adopted, "the leader has not uploaded the head")?;
     if new.generation != old.generation {
         return require(is_next_generation, "the generation does not rise by one");
@@ -175,20 +182,23 @@ fn check_commit(
     require(continues, "the head does not continue the chain")
 }
 
-fn has_new_head(old: &TieredState, new: &TieredState) -> bool {
+fn has_new_head(old: &BucketState, new: &BucketState) -> bool {
     new.objects.is_some_and(|new| old.objects.is_none_or(|old| old.head != new.head))
 }
 
-fn commit(key: TopicIdPartition, old: &TieredState, new: &TieredState, has_conflict: bool) -> Option<Record> {
+fn commit(key: TopicIdPartition, old: &BucketState, new: &BucketState, has_conflict: bool) -> Option<Record> {
     let changes_chain = has_new_head(old, new) || new.generation != old.generation;
     let next = if has_conflict && changes_chain { old.starting_at(new.log_start) } else { *new };
-    (next != *old).then(|| TieredPartitionRecord::new(key, &TieredState { version: old.version + 1, ..next }).into())
+    (next != *old).then(|| TieredPartitionRecord::new(key, &BucketState { version: old.version + 1, ..next }).into())
 }
 
 /// The record of a partition whose replicas are all complete. The topic may have been switched on again meanwhile.
-fn complete_switch_off(image: &Image, key: TopicIdPartition, disabled: &TieredState) -> Record {
+fn complete_switch_off(image: &Image, key: TopicIdPartition, disabled: &BucketState) -> Record {
     let is_enabled = image.topic_by_id(key.topic).is_some_and(|topic| topic.is_tiering_enabled());
-    let starting = TieredState { version: disabled.version, ..switched_state(Some(disabled), TieredPhase::Starting) };
+    let starting = BucketState {
+        version: disabled.version,
+        ..switched_state(Some(disabled), BucketPhase::Tiered(TieredPhase::Starting))
+    };
     TieredPartitionRecord::new(key, if is_enabled { &starting } else { disabled }).into()
 }
 

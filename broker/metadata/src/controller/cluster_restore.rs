@@ -52,8 +52,8 @@ impl RestoreRecords {
         topics.sort_by_key(|topic| topic.name.is_internal());
         for topic in topics {
             let count = topic.partitions.len();
-            let lacks_states = topic.is_tiering_enabled() && topic.tiered_count() < count;
-            if count == 0 || lacks_states || topic.tiered_partitions().any(|(_, state)| state.version > i64::MAX / 2) {
+            let lacks_states = topic.is_tiering_enabled() && topic.bucket_state_count() < count;
+            if count == 0 || lacks_states || topic.bucket_states().any(|(_, state)| state.version > i64::MAX / 2) {
                 return Err(format!("the partitions of topic {} are invalid; choose another snapshot", topic.name));
             }
             entries.extend((0..count).map(|index| Entry::Partition(Arc::clone(topic), index)));
@@ -147,7 +147,7 @@ impl Entry {
                     topic: &topic.name,
                     replication_factor: old.original_replicas().count(),
                     leader_epoch: old.leader_epoch,
-                    state: topic.tiered(partition).map(Arc::as_ref),
+                    state: topic.bucket_state(partition).map(Arc::as_ref),
                 })?);
                 Ok(records)
             }
@@ -214,7 +214,7 @@ pub(super) fn finish(image: &Image) -> Result<Vec<Record>, String> {
     }
     // Its brokers may return with empty volumes, which only a running restore refills.
     for (key, topic, _) in image.leaderless_partitions() {
-        if image.tiered(key).is_some_and(|state| refill::is_downloaded(state)) {
+        if image.bucket_state(key).is_some_and(|state| refill::is_downloaded(state)) {
             return Err(format!("partition {}-{} has no leader; start its brokers", topic.name, key.partition));
         }
     }

@@ -81,9 +81,9 @@ pub(super) fn decide(
                     return Err(DeleteTopicError::Duplicate);
                 }
                 let id = Bytes::copy_from_slice(topic.id.0.as_bytes());
-                if topic.tiered_count() > 0 {
+                if topic.bucket_state_count() > 0 {
                     let (topic_id, deleted_ms) = (id.clone(), Some(now_ms));
-                    let is_kept = topic.tiered_partitions().any(|(_, state)| state.objects.is_some());
+                    let is_kept = topic.bucket_states().any(|(_, state)| state.objects.is_some());
                     records
                         .push(DeletedTieredTopicRecord { topic_id, deleted_ms, is_kept, ..Default::default() }.into());
                 }

@@ -2,7 +2,7 @@
 //! Restores a deleted topic that is still kept, or releases it so that the bucket manager deletes its objects.
 
 use bytes::Bytes;
-use odradek_model::{MANAGED_TOPICS, METADATA_TOPIC, TieredState, Timestamp, TopicId, TopicIdPartition};
+use odradek_model::{BucketState, MANAGED_TOPICS, METADATA_TOPIC, Timestamp, TopicId, TopicIdPartition};
 
 use super::ControllerSettings;
 use super::capacity::Headroom;
@@ -30,7 +30,7 @@ pub(super) fn create_topic(
     image: &Image,
     settings: &ControllerSettings,
     id: TopicId,
-    states: &[TieredState],
+    states: &[BucketState],
     losses: &[String],
     seed: u64,
 ) -> Result<Vec<Record>, String> {
@@ -42,7 +42,7 @@ pub(super) fn create_topic(
     let mut records = new_topic_records(image, settings, restore, states, seed)?;
     Headroom::new(image, settings).take_for_topics(&records).map_err(|error| error.to_string())?;
     let stage = if states.iter().any(needs_download) { RestoreStage::Downloading } else { RestoreStage::Done };
-    let end = |state: &TieredState| (state.tiered_end(), state.objects.map_or(0, |objects| objects.head.created_ms));
+    let end = |state: &BucketState| (state.tiered_end(), state.objects.map_or(0, |objects| objects.head.created_ms));
     let kept = image.deleted_tiered_topic(restore.deleted).and_then(|topic| topic.kept.as_ref());
     let partitions = kept.map_or(0, |kept| kept.partitions as usize);
     let ends = (0..partitions).map(|index| states.get(index).map_or((0, 0), end)).collect();
@@ -55,7 +55,7 @@ pub(super) fn new_topic_records(
     image: &Image,
     settings: &ControllerSettings,
     restore: &TopicRestore,
-    states: &[TieredState],
+    states: &[BucketState],
     seed: u64,
 ) -> Result<Vec<Record>, String> {
     check_allowed(image, restore)?;

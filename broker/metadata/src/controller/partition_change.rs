@@ -105,7 +105,7 @@ impl<'a> PartitionChange<'a> {
             doubted: partition.doubted.to_vec(),
             elr: partition.elr.clone(),
             skips_replicas: false,
-            may_remove_replicas: topic.tiered(key.partition).is_none_or(|state| !state.phase.is_switching_off()),
+            may_remove_replicas: topic.bucket_state(key.partition).is_none_or(|state| !state.phase.is_switching_off()),
             is_unclean: false,
         }
     }

@@ -3,7 +3,7 @@
 
 use bytes::Bytes;
 use odradek_model::{
-    Account, LeaderEpoch, TieredPhase, TieredState, TopicId, TopicIdPartition, TopicName, TopicOverrides,
+    Account, BackupPhase, BucketPhase, BucketState, LeaderEpoch, TopicId, TopicIdPartition, TopicName, TopicOverrides,
 };
 
 use super::capacity::Headroom;
@@ -57,7 +57,7 @@ pub(super) struct RestoredPartition<'a> {
     pub(super) topic: &'a TopicName,
     pub(super) replication_factor: usize,
     pub(super) leader_epoch: LeaderEpoch,
-    pub(super) state: Option<&'a TieredState>,
+    pub(super) state: Option<&'a BucketState>,
 }
 
 /// Places the restored partitions of one batch.
@@ -103,14 +103,14 @@ impl<'a> PartitionRestorer<'a> {
             ..PartitionRecord::default()
         })];
         if let Some(state) = state {
-            let phase = if needs_download(state) { TieredPhase::Restoring } else { state.phase };
-            records.push(TieredPartitionRecord::new(key, &TieredState { phase, ..*state }).into());
+            let phase = if needs_download(state) { BucketPhase::Backup(BackupPhase::Restoring) } else { state.phase };
+            records.push(TieredPartitionRecord::new(key, &BucketState { phase, ..*state }).into());
         }
         Ok(records)
     }
 }
 
 /// Whether the replicas of a partition that is restored with this state have to download a backup.
-pub(super) fn needs_download(state: &TieredState) -> bool {
+pub(super) fn needs_download(state: &BucketState) -> bool {
     state.phase.is_backup() && state.objects.is_some()
 }

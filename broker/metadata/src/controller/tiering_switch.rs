@@ -6,11 +6,12 @@ use std::ops::Range;
 
 use bytes::Bytes;
 use odradek_model::{
-    SettingError, TIERED_STORAGE_ENABLE, TieredPhase, TieringSettings, TopicId, TopicIdPartition, TopicName,
+    BucketPhase, SettingError, TIERED_STORAGE_ENABLE, TieredPhase, TieringSettings, TopicId, TopicIdPartition,
+    TopicName,
 };
 
 use super::ControllerSettings;
-use crate::image::first_tiered_state;
+use crate::image::first_bucket_state;
 use crate::records::{TieredPartitionRecord, TieredTopicRecord};
 use crate::{Record, TopicImage};
 
@@ -31,7 +32,7 @@ pub(super) fn check_allowed(settings: &ControllerSettings, topic: &TopicName) ->
 pub(super) fn first_states(topic: TopicId, partitions: Range<usize>) -> impl Iterator<Item = Record> {
     partitions.map(move |index| {
         let key = TopicIdPartition { topic, partition: index as i32 };
-        Record::from(TieredPartitionRecord::new(key, &first_tiered_state(TieredPhase::Active)))
+        Record::from(TieredPartitionRecord::new(key, &first_bucket_state(BucketPhase::Tiered(TieredPhase::Active))))
     })
 }
 

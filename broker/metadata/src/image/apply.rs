@@ -282,7 +282,7 @@ impl Image {
     fn remove_topic(&mut self, id: &Bytes) -> Result<(), ApplyError> {
         let topic = self.topic_of(id)?;
         self.partition_count -= topic.partitions.len();
-        self.tiered_count -= topic.tiered_count();
+        self.bucket_state_count -= topic.bucket_state_count();
         // From the end, so that the sorted lists of the index move no entries.
         for (index, partition) in topic.partitions.iter().enumerate().rev() {
             let key = TopicIdPartition { topic: topic.id, partition: index as i32 };

@@ -2,7 +2,7 @@
 //! What the metadata keeps of a deleted topic, so that the topic can be restored from its objects.
 
 use bytes::Bytes;
-use odradek_model::{LeaderEpoch, TieredState, TopicId, TopicIdPartition, TopicOverrides};
+use odradek_model::{BucketState, LeaderEpoch, TopicId, TopicIdPartition, TopicOverrides};
 
 use super::TopicImage;
 use crate::records::{KeptTopicRecord, Record, RecordBody, TieredPartitionRecord, TopicSettingRecord};
@@ -19,7 +19,7 @@ pub struct KeptTopic {
     /// The highest leader epoch of all partitions.
     pub highest_epoch: LeaderEpoch,
     /// The tiered states by index. The newest partitions may have none.
-    pub states: Vec<TieredState>,
+    pub states: Vec<BucketState>,
 }
 
 impl KeptTopic {
@@ -30,7 +30,7 @@ impl KeptTopic {
             replication_factor: i16::try_from(first.original_replicas().count().max(1)).unwrap_or(i16::MAX),
             partitions: topic.partitions.len() as i32,
             highest_epoch: topic.partitions.iter().map(|partition| partition.leader_epoch).fold(0, LeaderEpoch::max),
-            states: topic.tiered_partitions().map(|(_, state)| **state).collect(),
+            states: topic.bucket_states().map(|(_, state)| **state).collect(),
         })
     }
 

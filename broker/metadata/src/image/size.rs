@@ -101,11 +101,13 @@ impl Image {
                 SizeChange::of_item(quota_size(record), self.has_client_quota(record), record.value.is_some())
             }
             RecordBody::TieredPartition(record) => {
-                let exists = topic(&record.topic_id).is_some_and(|topic| topic.tiered(record.partition).is_some());
+                let exists =
+                    topic(&record.topic_id).is_some_and(|topic| topic.bucket_state(record.partition).is_some());
                 SizeChange::of_item(TIERED_PARTITION_BYTES, exists, true)
             }
             RecordBody::TieredTopic(record) => {
-                let new = topic(&record.topic_id).map_or(0, |topic| topic.partitions.len() - topic.tiered_count());
+                let new =
+                    topic(&record.topic_id).map_or(0, |topic| topic.partitions.len() - topic.bucket_state_count());
                 SizeChange { added: new * TIERED_PARTITION_BYTES, removed: 0 }
             }
             // A deleted topic is charged when its record is applied, since no limit ever rejects that record.
@@ -149,7 +151,7 @@ fn name_size(name: &str) -> usize {
 
 pub(super) fn topic_size(topic: &TopicImage) -> usize {
     let partitions = topic.partitions.len() * PARTITION_BYTES;
-    name_size(&topic.name) + partitions + settings_and_states_size(&topic.overrides, topic.tiered_count())
+    name_size(&topic.name) + partitions + settings_and_states_size(&topic.overrides, topic.bucket_state_count())
 }
 
 /// The part of a topic's size that remains while the topic is kept after its deletion.

@@ -5,7 +5,8 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use odradek_model::{
-    Account, LogStart, TRANSACTIONS_TOPIC, TieredPhase, TieredState, Timestamp, TopicId, TopicIdPartition, TopicName,
+    Account, BackupPhase, BucketPhase, BucketState, LogStart, TRANSACTIONS_TOPIC, TieredPhase, Timestamp, TopicId,
+    TopicIdPartition, TopicName,
 };
 
 use super::apply::{inconsistent, topic_key_prefix, uuid};
@@ -35,14 +36,14 @@ impl DeletedTieredTopic {
 }
 
 /// The state with which a partition becomes tiered for the first time.
-pub(crate) fn first_tiered_state(phase: TieredPhase) -> TieredState {
-    TieredState { phase, generation: 1, version: 0, log_start: LogStart(0), objects: None }
+pub(crate) fn first_bucket_state(phase: BucketPhase) -> BucketState {
+    BucketState { phase, generation: 1, version: 0, log_start: LogStart(0), objects: None }
 }
 
 /// The state of a partition after tiered storage or its backup was switched on or off.
-pub(crate) fn switched_state(old: Option<&TieredState>, phase: TieredPhase) -> TieredState {
+pub(crate) fn switched_state(old: Option<&BucketState>, phase: BucketPhase) -> BucketState {
     match old {
-        Some(old) => TieredState {
+        Some(old) => BucketState {
             phase,
             // The leader may have uploaded a chain in the next generation, which has to expire too.
             generation: old.generation.saturating_add(2),
@@ -51,36 +52,38 @@ pub(crate) fn switched_state(old: Option<&TieredState>, phase: TieredPhase) -> T
             objects: None,
         },
         // Generation 1 proves that a partition has been tiered since its creation.
-        None => TieredState { generation: 2, ..first_tiered_state(phase) },
+        None => BucketState { generation: 2, ..first_bucket_state(phase) },
     }
 }
 
 /// The state after `remote.storage.enable` has changed. A partition that is leaving tiered storage completes that first, since
 /// its replicas need the same log start either way. It begins again afterwards if the setting is true by then.
-fn state_after_switch(old: Option<&TieredState>, is_enabled: bool) -> TieredState {
+fn state_after_switch(old: Option<&BucketState>, is_enabled: bool) -> BucketState {
     match old {
         Some(old) if old.phase.is_switching_off() => *old,
-        _ if is_enabled => switched_state(old, TieredPhase::Starting),
-        Some(active) if active.phase == TieredPhase::Active => switched_state(old, TieredPhase::Stopping),
-        _ => switched_state(old, TieredPhase::Disabled),
+        _ if is_enabled => switched_state(old, BucketPhase::Tiered(TieredPhase::Starting)),
+        Some(active) if active.phase == TieredPhase::Active => {
+            switched_state(old, BucketPhase::Tiered(TieredPhase::Stopping))
+        }
+        _ => switched_state(old, BucketPhase::Disabled),
     }
 }
 
 impl TopicImage {
-    /// The tiered state of a partition; `None` if the partition was never tiered or backed up.
-    pub fn tiered(&self, partition: i32) -> Option<&Arc<TieredState>> {
+    /// The state of a partition in the bucket; `None` if the partition was never tiered or backed up.
+    pub fn bucket_state(&self, partition: i32) -> Option<&Arc<BucketState>> {
         self.tiered.as_ref()?.get(usize::try_from(partition).ok()?)
     }
 
-    /// The partitions that have a tiered state, in the order of their indexes.
-    pub fn tiered_partitions(&self) -> impl Iterator<Item = (TopicIdPartition, &Arc<TieredState>)> {
+    /// The partitions that have a state in the bucket, in the order of their indexes.
+    pub fn bucket_states(&self) -> impl Iterator<Item = (TopicIdPartition, &Arc<BucketState>)> {
         let (topic, states) = (self.id, self.tiered.iter().flatten());
         states.zip(0..).map(move |(state, partition)| (TopicIdPartition { topic, partition }, state))
     }
 
     /// Whether `remote.storage.enable` is true. A partition follows the setting at once, unless it is leaving tiered storage.
     pub(crate) fn is_tiering_enabled(&self) -> bool {
-        self.tiered(0).is_some_and(|state| {
+        self.bucket_state(0).is_some_and(|state| {
             state.phase.is_switched_on()
                 || (state.phase.is_switching_off() && self.is_set_to_true("remote.storage.enable"))
         })
@@ -89,8 +92,8 @@ impl TopicImage {
     /// Whether the records of all partitions are uploaded, either as tiered records or as a backup.
     pub fn is_protected(&self) -> bool {
         !self.is_copy_disabled()
-            && self.tiered_count() == self.partitions.len()
-            && self.tiered_partitions().all(|(_, state)| state.phase.is_switched_on() || state.phase.is_backup())
+            && self.bucket_state_count() == self.partitions.len()
+            && self.bucket_states().all(|(_, state)| state.phase.is_switched_on() || state.phase.is_backup())
     }
 
     /// Whether `remote.log.copy.disable` is true. Brokers have no default for this setting.
@@ -104,24 +107,29 @@ impl TopicImage {
 
     /// Number of partitions whose replicas have yet to download their backup.
     pub(crate) fn restoring_count(&self) -> usize {
-        self.tiered_partitions().filter(|(_, state)| state.phase == TieredPhase::Restoring).count()
+        self.bucket_states().filter(|(_, state)| state.phase == BackupPhase::Restoring).count()
     }
 
-    pub(crate) fn tiered_count(&self) -> usize {
+    pub(crate) fn bucket_state_count(&self) -> usize {
         self.tiered.as_ref().map_or(0, rpds::VectorSync::len)
     }
 }
 
 impl Image {
-    /// The tiered state of a partition; `None` if the partition does not exist or was never tiered or backed up.
-    pub fn tiered(&self, key: TopicIdPartition) -> Option<&Arc<TieredState>> {
-        self.topic_by_id(key.topic)?.tiered(key.partition)
+    /// The state of a partition in the bucket; `None` if the partition does not exist or was never tiered or backed up.
+    pub fn bucket_state(&self, key: TopicIdPartition) -> Option<&Arc<BucketState>> {
+        self.topic_by_id(key.topic)?.bucket_state(key.partition)
     }
 
-    /// Whether some partition has a tiered state, a deleted topic may still have objects, or the cluster is being
+    /// The state of a partition, if the partition is tiered.
+    pub fn tiered(&self, key: TopicIdPartition) -> Option<&Arc<BucketState>> {
+        self.bucket_state(key).filter(|state| state.phase.is_tiered())
+    }
+
+    /// Whether some partition has a state in the bucket, a deleted topic may still have objects, or the cluster is being
     /// restored or has a bucket conflict. Takes constant time.
     pub fn uses_tiering(&self) -> bool {
-        self.tiered_count > 0
+        self.bucket_state_count > 0
             || !self.deleted_tiered_topics.is_empty()
             || self.is_restoring()
             || self.bucket_conflict().is_some()
@@ -159,12 +167,12 @@ impl Image {
         let invalid = |reason: &str| inconsistent(format!("partition {}-{}: {reason}", topic.name, key.partition));
         let state = record.state().map_err(invalid)?;
         state.check().map_err(invalid)?;
-        if self.partition(key).is_none() || key.partition as usize > topic.tiered_count() {
+        if self.partition(key).is_none() || key.partition as usize > topic.bucket_state_count() {
             return Err(invalid("the partition, or the tiered state of the partition before it, does not exist"));
         }
         // A second reference would force a copy of the topic.
         drop(topic);
-        self.set_tiered_states(key.topic, key.partition as usize, [state]);
+        self.set_bucket_states(key.topic, key.partition as usize, [state]);
         self.keep_unknown("TieredPartition", &partition_key(key), unknown);
         Ok(())
     }
@@ -172,15 +180,15 @@ impl Image {
     pub(super) fn switch_tiering(&mut self, record: &TieredTopicRecord) -> Result<(), ApplyError> {
         let topic = self.topic_of(&record.topic_id)?;
         let switched = (0..topic.partitions.len() as i32)
-            .map(|partition| state_after_switch(topic.tiered(partition).map(Arc::as_ref), record.is_enabled));
-        self.set_tiered_states(topic.id, 0, switched);
+            .map(|partition| state_after_switch(topic.bucket_state(partition).map(Arc::as_ref), record.is_enabled));
+        self.set_bucket_states(topic.id, 0, switched);
         Ok(())
     }
 
     /// Replaces or appends the states of consecutive partitions, beginning with the index `first`.
-    fn set_tiered_states(&mut self, id: TopicId, first: usize, new: impl IntoIterator<Item = TieredState>) {
+    fn set_bucket_states(&mut self, id: TopicId, first: usize, new: impl IntoIterator<Item = BucketState>) {
         let topic = Arc::make_mut(self.topics.get_mut(&id).expect("the caller has found the topic"));
-        let before = topic.tiered_count();
+        let before = topic.bucket_state_count();
         for (index, state) in (first..).zip(new) {
             let states = topic.tiered.get_or_insert_default();
             if index < before {
@@ -189,9 +197,9 @@ impl Image {
                 states.push_back_mut(Arc::new(state));
             }
         }
-        let added = topic.tiered_count() - before;
+        let added = topic.bucket_state_count() - before;
         if added > 0 {
-            self.tiered_count += added;
+            self.bucket_state_count += added;
             self.account_totals.update(&topic.account, |totals| totals.size += added * TIERED_PARTITION_BYTES);
         }
         self.recent_changes.add(self.end_offset, id);
@@ -255,7 +263,7 @@ impl Image {
 
     /// Adds the records for a snapshot. They have to follow the records of the topics.
     pub(super) fn tiered_topic_records(&self, records: &mut Vec<Record>) {
-        for (key, state) in self.topics.values().flat_map(|topic| topic.tiered_partitions()) {
+        for (key, state) in self.topics.values().flat_map(|topic| topic.bucket_states()) {
             let record = TieredPartitionRecord::new(key, state);
             records.push(self.with_unknown("TieredPartition", partition_key(key), record.into()));
         }

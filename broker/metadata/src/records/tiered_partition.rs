@@ -2,9 +2,12 @@
 //! The complete tiered state of a partition. It is separate from the partition's record, so that the commit of an upload
 //! does not raise the partition epoch.
 
-use odradek_model::{LogStart, ObjectEntry, ObjectName, TieredObjects, TieredPhase, TieredState, TopicIdPartition};
+use odradek_model::{
+    BackupPhase, BucketPhase, BucketState, LogStart, ObjectEntry, ObjectName, TieredObjects, TieredPhase,
+    TopicIdPartition,
+};
 
-/// Kind 24. Replaces the previous [`TieredState`], whose documentation explains the fields. The partitions of a
+/// Kind 24. Replaces the previous [`BucketState`], whose documentation explains the fields. The partitions of a
 /// topic get their first states in the order of their indexes.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct TieredPartitionRecord {
@@ -71,19 +74,19 @@ pub struct ObjectEntryRecord {
 
 impl TieredPartitionRecord {
     /// The record that gives a partition this state.
-    pub fn new(key: TopicIdPartition, state: &TieredState) -> Self {
+    pub fn new(key: TopicIdPartition, state: &BucketState) -> Self {
         let TieredObjects { end_epoch, max_timestamp, is_adopted, .. } = state.objects.unwrap_or_default();
         Self {
             topic_id: bytes::Bytes::copy_from_slice(key.topic.0.as_bytes()),
             partition: key.partition,
             phase: match state.phase {
-                TieredPhase::Starting => 1,
-                TieredPhase::Active => 2,
-                TieredPhase::Stopping => 3,
-                TieredPhase::Disabled => 4,
-                TieredPhase::Backup => 5,
-                TieredPhase::Restoring => 6,
-                TieredPhase::Backfilling => 7,
+                BucketPhase::Tiered(TieredPhase::Starting) => 1,
+                BucketPhase::Tiered(TieredPhase::Active) => 2,
+                BucketPhase::Tiered(TieredPhase::Stopping) => 3,
+                BucketPhase::Disabled => 4,
+                BucketPhase::Backup(BackupPhase::Uploading) => 5,
+                BucketPhase::Backup(BackupPhase::Restoring) => 6,
+                BucketPhase::Tiered(TieredPhase::Backfilling) => 7,
             },
             generation: state.generation,
             version: state.version,
@@ -96,20 +99,20 @@ impl TieredPartitionRecord {
         }
     }
 
-    /// The state in the record, which may still fail [`TieredState::check`].
+    /// The state in the record, which may still fail [`BucketState::check`].
     ///
     /// # Errors
     /// Returns the reason if the phase is unknown, or if the record names only one end of the chain.
-    pub fn state(&self) -> Result<TieredState, &'static str> {
+    pub fn state(&self) -> Result<BucketState, &'static str> {
         let Self { generation, version, log_start, end_epoch, max_timestamp, is_adopted, .. } = *self;
         let phase = match self.phase {
-            1 => TieredPhase::Starting,
-            2 => TieredPhase::Active,
-            3 => TieredPhase::Stopping,
-            4 => TieredPhase::Disabled,
-            5 => TieredPhase::Backup,
-            6 => TieredPhase::Restoring,
-            7 => TieredPhase::Backfilling,
+            1 => BucketPhase::Tiered(TieredPhase::Starting),
+            2 => BucketPhase::Tiered(TieredPhase::Active),
+            3 => BucketPhase::Tiered(TieredPhase::Stopping),
+            4 => BucketPhase::Disabled,
+            5 => BucketPhase::Backup(BackupPhase::Uploading),
+            6 => BucketPhase::Backup(BackupPhase::Restoring),
+            7 => BucketPhase::Tiered(TieredPhase::Backfilling),
             _ => return Err("the phase is unknown"),
         };
         let objects = match (&self.head, &self.oldest) {
@@ -119,7 +122,7 @@ impl TieredPartitionRecord {
             (None, None) => None,
             _ => return Err("the head or the oldest object is missing"),
         };
-        Ok(TieredState { phase, generation, version, log_start: LogStart(log_start), objects })
+        Ok(BucketState { phase, generation, version, log_start: LogStart(log_start), objects })
     }
 }
 

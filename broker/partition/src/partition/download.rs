@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 use odradek_log::{AbortedTransaction, LogError};
-use odradek_model::{ObjectName, Offset, PARTITION_EPOCH_JUMP, TieredObjects, TieredPhase, TieredState, Timestamp};
+use odradek_model::{BackupPhase, BucketState, ObjectName, Offset, PARTITION_EPOCH_JUMP, TieredObjects, Timestamp};
 use odradek_records::{Batch, BatchBuilder, BatchHeader, BatchOptions, Batches, HEADER_BYTES};
 
 use super::restore::{RestoreError, closing_marker};
@@ -166,8 +166,8 @@ fn headers(batches: &[u8]) -> impl Iterator<Item = BatchHeader> {
 }
 
 impl Partition {
-    fn restoring_state(&self) -> Option<&TieredState> {
-        self.backup.as_deref().filter(|state| state.phase == TieredPhase::Restoring)
+    fn restoring_state(&self) -> Option<&BucketState> {
+        self.backup.as_deref().filter(|state| state.phase == BackupPhase::Restoring)
     }
 
     /// Whether the partition waits for its replicas' downloads. The replica takes no role then, and only the download changes

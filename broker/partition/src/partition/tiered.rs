@@ -7,7 +7,7 @@
 
 use std::sync::Arc;
 
-use odradek_model::{LeaderEpoch, Offset, PARTITION_EPOCH_JUMP, TieredObjects, TieredPhase, TieredState};
+use odradek_model::{BucketPhase, BucketState, LeaderEpoch, Offset, PARTITION_EPOCH_JUMP, TieredObjects, TieredPhase};
 
 use super::{Elected, Partition, PartitionEffect, Role};
 use crate::isolation::Isolation;
@@ -17,16 +17,20 @@ use crate::view::TieredView;
 impl Partition {
     /// Applies the tiered state of new metadata, in which the partition has `leader_epoch`. The role change of the same metadata
     /// has to follow. Does not need the log.
-    pub fn set_tiered(&mut self, state: Option<Arc<TieredState>>, leader_epoch: LeaderEpoch) -> Vec<PartitionEffect> {
+    pub fn set_bucket_state(
+        &mut self,
+        state: Option<Arc<BucketState>>,
+        leader_epoch: LeaderEpoch,
+    ) -> Vec<PartitionEffect> {
         if self.waits_to_lead() && leader_epoch > self.epochs.0 {
             // The log must not continue the objects of a later leader in an earlier epoch.
             self.role = Role::Idle;
         }
-        let generation = |state: &Arc<TieredState>| state.generation;
+        let generation = |state: &Arc<BucketState>| state.generation;
         self.has_head_epochs &= self.tiered_state().map(generation) == state.as_ref().map(generation);
         self.backup = state.clone().filter(|state| state.phase.is_backup());
         self.tiered_state = match self.backup.as_deref() {
-            Some(backup) => Some(Arc::new(TieredState { phase: TieredPhase::Disabled, objects: None, ..*backup })),
+            Some(backup) => Some(Arc::new(BucketState { phase: BucketPhase::Disabled, objects: None, ..*backup })),
             None => state,
         };
         self.share_remote_offsets();
@@ -43,22 +47,22 @@ impl Partition {
     }
 
     /// The state in the metadata, in any phase. `None` if the partition was never tiered or backed up.
-    pub fn committed_tiered_state(&self) -> Option<&Arc<TieredState>> {
+    pub fn bucket_state(&self) -> Option<&Arc<BucketState>> {
         self.backup.as_ref().or(self.tiered_state())
     }
 
     /// The state that the log has to obey. A backup gives way to the log, so it appears as `Disabled` and without objects.
-    pub(super) fn tiered_state(&self) -> Option<&Arc<TieredState>> {
+    pub(super) fn tiered_state(&self) -> Option<&Arc<BucketState>> {
         self.tiered_state.as_ref()
     }
 
     /// The state, unless tiered storage is disabled.
-    pub fn tiered(&self) -> Option<&Arc<TieredState>> {
+    pub fn tiered(&self) -> Option<&Arc<BucketState>> {
         self.tiered_state().filter(|state| state.phase.is_tiered())
     }
 
     /// The state, if it alone decides the log start.
-    pub(super) fn state_with_log_start(&self) -> Option<&Arc<TieredState>> {
+    pub(super) fn state_with_log_start(&self) -> Option<&Arc<BucketState>> {
         self.tiered().filter(|state| state.phase != TieredPhase::Starting)
     }
 

@@ -8,8 +8,8 @@ use bytes::Bytes;
 use odradek_disk::{Disk as _, Outage};
 use odradek_log::AbortedTransaction;
 use odradek_model::{
-    LeaderEpoch, LogStart, ObjectEntry, ObjectName, Offset, PARTITION_EPOCH_JUMP, TieredObjects, TieredPhase,
-    TieredState,
+    BackupPhase, BucketPhase, BucketState, LeaderEpoch, LogStart, ObjectEntry, ObjectName, Offset,
+    PARTITION_EPOCH_JUMP, TieredObjects,
 };
 use odradek_partition::{DownloadStep, DownloadedObject, FollowerStep, LeadershipError};
 use odradek_records::{BatchBuilder, BatchOptions};
@@ -31,7 +31,7 @@ fn batch(base_offset: Offset, producer: Option<i64>) -> Bytes {
 
 struct Download {
     replicas: Replicas,
-    state: TieredState,
+    state: BucketState,
     objects: [DownloadedObject; 2],
 }
 
@@ -50,22 +50,22 @@ impl Download {
             object(8, 20, &[batch(10, Some(1)), batch(12, None)]),
         ];
         let head = ObjectEntry { name: objects[1].name, created_ms: NOW, ..ObjectEntry::default() };
-        let state = TieredState {
-            phase: TieredPhase::Restoring,
+        let state = BucketState {
+            phase: BucketPhase::Backup(BackupPhase::Restoring),
             generation: 2,
             version: 0,
             log_start: LogStart(log_start),
             objects: Some(TieredObjects { head, end_epoch: -1, is_adopted, ..TieredObjects::default() }),
         };
         let mut test = Self { replicas: Replicas::new(2, plain(1)), state, objects };
-        test.publish(TieredPhase::Restoring);
+        test.publish(BucketPhase::Backup(BackupPhase::Restoring));
         test
     }
 
-    fn publish(&mut self, phase: TieredPhase) {
-        let epoch = MARKER_EPOCH + 1 + i32::from(phase == TieredPhase::Backup);
+    fn publish(&mut self, phase: BucketPhase) {
+        let epoch = MARKER_EPOCH + 1 + i32::from(phase == BackupPhase::Uploading);
         for broker in 0..2 {
-            self.replicas.on(broker).set_tiered(Some(Arc::new(TieredState { phase, ..self.state })), epoch);
+            self.replicas.on(broker).set_bucket_state(Some(Arc::new(BucketState { phase, ..self.state })), epoch);
         }
         self.replicas.elect(0, epoch, epoch, &[0, 1]);
     }
@@ -113,7 +113,7 @@ fn replicas_get_equal_logs_and_no_role_before_the_restore_ends() {
     assert_eq!(test.replicas.on(1).next_step(), FollowerStep::Nothing);
     assert!(!test.replicas.on(0).apply_retention(2 * NOW).expect("skipped"));
 
-    test.publish(TieredPhase::Backup);
+    test.publish(BucketPhase::Backup(BackupPhase::Uploading));
     let batches = test.replicas.batches(0);
     assert_eq!(batches[..6], [2, 4, 6, 12, 14, 20].map(|next| (next, SOURCE_EPOCH)));
     assert_eq!(batches[6..], [(21, MARKER_EPOCH), (22, MARKER_EPOCH)]);
@@ -154,7 +154,7 @@ fn a_download_is_durable_and_a_restarted_broker_repeats_it() {
     assert_eq!(test.replicas.on(0).recovery_point(), 22);
     test.replicas.each[0].disk.restart(Outage::PowerLossOfAllUnsynced);
     test.replicas.restart(0, 22);
-    test.publish(TieredPhase::Restoring);
+    test.publish(BucketPhase::Backup(BackupPhase::Restoring));
     assert_eq!(test.bytes(0), test.bytes(1));
 
     let partition = test.replicas.on(0);
@@ -171,10 +171,10 @@ fn a_download_is_durable_and_a_restarted_broker_repeats_it() {
 fn replicas_give_up_their_roles_when_the_download_begins_again() {
     let mut test = Download::new(0, false);
     test.download();
-    test.publish(TieredPhase::Backup);
+    test.publish(BucketPhase::Backup(BackupPhase::Uploading));
     for broker in 0..2 {
         let partition = test.replicas.on(broker);
-        partition.set_tiered(Some(Arc::new(test.state)), MARKER_EPOCH + 3);
+        partition.set_bucket_state(Some(Arc::new(test.state)), MARKER_EPOCH + 3);
         assert!(partition.leadership().is_none() && partition.following().is_none() && partition.is_downloaded());
     }
 }
@@ -183,6 +183,6 @@ fn replicas_give_up_their_roles_when_the_download_begins_again() {
 fn only_the_next_object_of_a_running_restore_is_written() {
     let mut test = Download::new(0, false);
     assert_eq!([1, 0, 0, 1, 0, 1].map(|object| test.write(0, object)), [0, 1, 0, 1, 0, 0]);
-    test.publish(TieredPhase::Backup);
+    test.publish(BucketPhase::Backup(BackupPhase::Uploading));
     assert_eq!((test.write(1, 0), test.replicas.end(1)), (0, 0));
 }

@@ -4,8 +4,8 @@
 use std::sync::Arc;
 
 use odradek_model::{
-    LeaderEpoch, LogStart, ObjectEntry, ObjectName, Offset, ProducerIdAndEpoch, TieredObjects, TieredPhase,
-    TieredState, TransactionVersion,
+    BackupPhase, BucketPhase, BucketState, LeaderEpoch, LogStart, ObjectEntry, ObjectName, Offset, ProducerIdAndEpoch,
+    TieredObjects, TieredPhase, TransactionVersion,
 };
 use odradek_partition::{
     Acks, DeleteOutcome, HeadState, Isolation, LeadershipError, OffsetSpec, PartitionEffect, ReadError, ReadOutcome,
@@ -20,7 +20,7 @@ const READ: Isolation = Isolation::ReadCommitted;
 
 struct Tiered {
     replicas: Replicas,
-    state: TieredState,
+    state: BucketState,
     head: Option<HeadState>,
     leader: i32,
     epoch: LeaderEpoch,
@@ -44,8 +44,8 @@ impl Tiered {
         for broker in 0..2 {
             replicas.registered.change(broker, |status| status.fenced = true);
         }
-        let state = TieredState {
-            phase: TieredPhase::Active,
+        let state = BucketState {
+            phase: BucketPhase::Tiered(TieredPhase::Active),
             generation: 1,
             version: 0,
             log_start: LogStart(0),
@@ -59,7 +59,7 @@ impl Tiered {
 
     fn publish(&mut self) {
         for broker in 0..2 {
-            self.replicas.on(broker).set_tiered(Some(Arc::new(self.state)), self.epoch);
+            self.replicas.on(broker).set_bucket_state(Some(Arc::new(self.state)), self.epoch);
         }
     }
 
@@ -182,7 +182,7 @@ fn only_the_committed_state_deletes_records() {
         [PartitionEffect::WakeDeletion { token, outcome }]
     );
 
-    test.state.phase = TieredPhase::Disabled;
+    test.state.phase = BucketPhase::Disabled;
     test.publish();
     assert_eq!(test.replicas.on(0).log_start_offset(), 4);
     assert!(test.replicas.on(0).apply_retention(2 * NOW).expect("applied"));
@@ -196,7 +196,7 @@ fn a_follower_with_late_metadata_applies_and_reports_its_leaders_log_start() {
     test.follow(6);
     for start in [4, 9] {
         test.state = test.state.starting_at(LogStart(start));
-        test.replicas.on(0).set_tiered(Some(Arc::new(test.state)), test.epoch);
+        test.replicas.on(0).set_bucket_state(Some(Arc::new(test.state)), test.epoch);
         test.follow(2);
         test.replicas.on(1).complete_checkpoint();
         assert_eq!(test.replicas.plan(1).log_start_offset, start);
@@ -208,7 +208,7 @@ fn a_follower_with_late_metadata_applies_and_reports_its_leaders_log_start() {
 #[test]
 fn a_backup_allows_no_deletion_and_delays_no_election() {
     let mut test = Tiered::new(10);
-    test.state.phase = TieredPhase::Backup;
+    test.state.phase = BucketPhase::Backup(BackupPhase::Uploading);
     test.upload(7);
     assert_eq!(test.delete_local(0), 0);
     assert_eq!(test.replicas.on(0).follower_restart_offset(), None);
@@ -217,7 +217,7 @@ fn a_backup_allows_no_deletion_and_delays_no_election() {
     test.elect(1);
     let leader = test.replicas.on(1);
     assert!(leader.view(None).is_ok() && !leader.needs_head() && leader.log_end_offset() == 0);
-    assert_eq!(leader.committed_tiered_state(), Some(&Arc::new(test.state)));
+    assert_eq!(leader.bucket_state(), Some(&Arc::new(test.state)));
 }
 
 #[test]

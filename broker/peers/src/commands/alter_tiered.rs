@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use odradek_metadata::records::{RecordBody, TieredPartitionRecord};
 use odradek_metadata::{AlterTiered, MAX_TIERED_PROPOSALS, Record, TieredChange, TieredProposal};
-use odradek_model::{BrokerId, TieredState, TopicId, TopicIdPartition};
+use odradek_model::{BrokerId, BucketState, TopicId, TopicIdPartition};
 use odradek_wire::private::{AlterTieredRequest, ProposedTieredChange};
 
 use super::MalformedMessage;
@@ -64,7 +64,7 @@ fn decode_proposal(proposed: &ProposedTieredChange) -> Result<TieredProposal, Ma
     Ok(TieredProposal { key, leader_epoch: proposed.leader_epoch, version: proposed.state_version, change })
 }
 
-fn decode_state(mut bytes: &[u8]) -> Option<TieredState> {
+fn decode_state(mut bytes: &[u8]) -> Option<BucketState> {
     if bytes.len() > MAX_STATE_BYTES {
         return None;
     }
@@ -76,14 +76,19 @@ fn decode_state(mut bytes: &[u8]) -> Option<TieredState> {
 
 #[cfg(test)]
 mod tests {
-    use odradek_model::{LogStart, TieredObjects, TieredPhase};
+    use odradek_model::{BucketPhase, LogStart, TieredObjects, TieredPhase};
 
     use super::*;
 
     fn command() -> AlterTiered {
         let objects = Some(TieredObjects { end_epoch: -1, ..TieredObjects::default() });
-        let state =
-            TieredState { phase: TieredPhase::Active, generation: 1, version: 3, log_start: LogStart(4), objects };
+        let state = BucketState {
+            phase: BucketPhase::Tiered(TieredPhase::Active),
+            generation: 1,
+            version: 3,
+            log_start: LogStart(4),
+            objects,
+        };
         let key = TopicIdPartition { topic: TopicId(uuid::Uuid::from_u128(5)), partition: 6 };
         let changes =
             [TieredChange::Commit(state), TieredChange::HandOver(BrokerId(7)), TieredChange::Conflict { id: 8 }];

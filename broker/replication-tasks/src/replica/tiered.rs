@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use odradek_log::{LeaderEpochs, LogError, LogReader, ReadError};
-use odradek_model::{LeaderEpoch, LocalStart, Offset, TieredState, Timestamp, TopicIdPartition};
+use odradek_model::{BucketState, LeaderEpoch, LocalStart, Offset, Timestamp, TopicIdPartition};
 use odradek_partition::{
     DownloadJob, DownloadStep, DownloadedObject, FetchPlan, FollowError, HeadState, MaintenanceJob, Partition,
     PartitionEffect, RestoreError, RestoreJob, RestoreStep, TieredRestart,
@@ -22,7 +22,7 @@ const MAX_PRODUCER_BYTES: usize = 60 << 20;
 #[derive(Debug, Clone)]
 pub struct TieredFacts {
     /// The committed state that the replica has applied, which may describe a backup.
-    pub state: Arc<TieredState>,
+    pub state: Arc<BucketState>,
     /// The leader epoch, while the replica serves as the leader.
     pub leader_epoch: Option<LeaderEpoch>,
     /// Whether the replica waits for [`ReplicaManager::restore_from_head`](crate::ReplicaManager::restore_from_head).
@@ -66,15 +66,15 @@ impl TieredFacts {
 impl Replica {
     /// Applies the tiered state of new metadata, in which the partition has `leader_epoch`. Blocks only if the phase or the
     /// generation changes.
-    pub fn set_tiered(self: &Arc<Self>, state: Option<Arc<TieredState>>, leader_epoch: LeaderEpoch) {
-        let phase = |state: &Arc<TieredState>| (state.phase, state.generation);
+    pub fn set_bucket_state(self: &Arc<Self>, state: Option<Arc<BucketState>>, leader_epoch: LeaderEpoch) {
+        let phase = |state: &Arc<BucketState>| (state.phase, state.generation);
         // The leader settles a switch at its local start, which a running job may be about to raise by the old rules.
         let mut partition = self.lock_after(|partition| {
-            partition.is_log_taken() && partition.committed_tiered_state().map(phase) != state.as_ref().map(phase)
+            partition.is_log_taken() && partition.bucket_state().map(phase) != state.as_ref().map(phase)
         });
         // Admits the replica to that list, which the change then makes it join.
         self.worklists.leave(PeriodicTask::Tiering);
-        let effects = partition.set_tiered(state, leader_epoch);
+        let effects = partition.set_bucket_state(state, leader_epoch);
         self.release(partition);
         self.execute(effects);
     }
@@ -82,7 +82,7 @@ impl Replica {
     /// The facts about the replica, taken under one lock. `None` if it is closed or has no tiered state. Does no I/O.
     pub fn tiered_facts(&self) -> Option<TieredFacts> {
         let partition = self.lock();
-        let state = partition.committed_tiered_state().filter(|_| !partition.is_closed())?;
+        let state = partition.bucket_state().filter(|_| !partition.is_closed())?;
         Some(TieredFacts {
             state: Arc::clone(state),
             leader_epoch: partition.leadership().map(|led| led.leader_epoch),

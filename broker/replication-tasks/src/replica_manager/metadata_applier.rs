@@ -159,7 +159,9 @@ impl<F: Fn()> MetadataApplier for Applier<'_, F> {
     fn delete_folders(&mut self, closed: Vec<Arc<Replica>>) {
         // The new replicas may have skipped uploaded records, whose objects have to be checked first.
         let (uploaded, closed): (Vec<_>, Vec<_>) = closed.into_iter().partition(|replica| {
-            self.image.tiered(replica.key()).is_some_and(|state| state.phase.is_tiered() && state.objects.is_some())
+            self.image
+                .bucket_state(replica.key())
+                .is_some_and(|state| state.phase.is_tiered() && state.objects.is_some())
         });
         if !uploaded.is_empty() {
             self.rename_moved(&uploaded, true);
@@ -197,7 +199,7 @@ impl<F: Fn()> MetadataApplier for Applier<'_, F> {
 
     fn update_tiered_state(&mut self, change: TieredDelta<'_>) {
         if let Some(replica) = self.manager.replicas.replica(change.key) {
-            replica.set_tiered(change.state.cloned(), change.leader_epoch);
+            replica.set_bucket_state(change.state.cloned(), change.leader_epoch);
         }
     }
 
@@ -425,8 +427,8 @@ impl ReplicaManager {
             partition,
         };
         let replica = Replica::new(parts, Arc::clone(&self.replica_context));
-        if let Some(state) = topic.tiered(index) {
-            replica.set_tiered(Some(Arc::clone(state)), change.partition.leader_epoch);
+        if let Some(state) = topic.bucket_state(index) {
+            replica.set_bucket_state(Some(Arc::clone(state)), change.partition.leader_epoch);
         }
         match replica.change_role(change.role_change(), settings) {
             Ok(()) => self.note_waiting_leader(&replica),

@@ -114,7 +114,6 @@ impl ReplicaSnapshot {
             last_fetch_epoch,
             tiered_end: image
                 .tiered(self.key)
-                .filter(|state| state.phase.is_tiered())
                 .and_then(|state| state.objects)
                 .map_or(0, |objects| objects.head.name.end),
         })
@@ -220,7 +219,7 @@ impl Repairs {
         let (image, now) = (broker.applied_image(), broker.now());
         let Some(topic) = image.topic_by_id(key.topic) else { return };
         let is_backfill = !is_copying
-            && image.tiered(key).is_some_and(|state| state.phase == TieredPhase::Backfilling)
+            && image.bucket_state(key).is_some_and(|state| state.phase == TieredPhase::Backfilling)
             && broker.find_replica(key).is_some_and(|replica| has_only_missing_records(replica.reader()));
         self.entries.entry(key).or_insert_with(|| {
             let repair = match (is_copying, is_backfill) {

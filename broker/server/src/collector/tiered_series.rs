@@ -33,7 +33,7 @@ impl<'a> TieredTopic<'a> {
     fn of(topic: &'a TopicImage, broker: BrokerId, tiering: &Tiering) -> Option<Self> {
         let mut totals: Option<Self> = None;
         for (partition, _) in (0..).zip(&topic.partitions).filter(|(_, partition)| partition.leader == Some(broker)) {
-            let Some(state) = topic.tiered(partition).filter(|state| state.phase.is_tiered()) else {
+            let Some(state) = topic.bucket_state(partition).filter(|state| state.phase.is_tiered()) else {
                 continue;
             };
             let backlog = tiering.backlog(TopicIdPartition { topic: topic.id, partition }).unwrap_or_default();

@@ -3,7 +3,7 @@
 use std::cmp::Reverse;
 
 use odradek_metadata::{DeletedTieredTopic, Image, RestoreStage, TopicRestore};
-use odradek_model::{DELETED_TOPIC_RETENTION, TieredState, TopicId, TopicName};
+use odradek_model::{BucketState, DELETED_TOPIC_RETENTION, TopicId, TopicName};
 use odradek_security::acl::{Operation, ResourceType};
 use odradek_status_api::RestoreView;
 use odradek_tiering_tasks::backups::RestoreProgress;
@@ -138,6 +138,6 @@ fn deleted_topic_report(id: TopicId, topic: &DeletedTieredTopic, retention_ms: i
         deleted_ms: topic.deleted_ms,
         expires_ms: topic.deleted_ms.saturating_add(retention_ms),
         partitions: kept.partitions,
-        bytes: signed(kept.states.iter().map(TieredState::remote_bytes).fold(0, u64::saturating_add)),
+        bytes: signed(kept.states.iter().map(BucketState::remote_bytes).fold(0, u64::saturating_add)),
     })
 }

@@ -241,7 +241,7 @@ impl Leader {
         loop {
             let batches = self.fetch_once(schemas, offset).await?;
             if !batches.is_empty()
-                || schemas.replicas.image().tiered(self.key()).is_none_or(|state| state.phase.is_backup())
+                || schemas.replicas.image().bucket_state(self.key()).is_none_or(|state| state.phase.is_backup())
             {
                 return Ok(batches);
             }

@@ -8,8 +8,8 @@ use odradek_log::ProducerSnapshot;
 use odradek_metadata::records::{PartitionRecord, TieredClusterRecord, TieredPartitionRecord, TopicRecord};
 use odradek_metadata::{Record, bootstrap};
 use odradek_model::{
-    FORMAT_VERSION, LogStart, ObjectEntry, ObjectName, SnapshotName, TieredObjects, TieredPhase, TieredState, TopicId,
-    TopicIdPartition,
+    BackupPhase, BucketPhase, BucketState, FORMAT_VERSION, LogStart, ObjectEntry, ObjectName, SnapshotName,
+    TieredObjects, TieredPhase, TopicId, TopicIdPartition,
 };
 use odradek_objects::{MemoryStore, Operation, StoreErrorKind, StoreFaults};
 use odradek_platform::clock::Random;
@@ -48,12 +48,12 @@ pub(crate) struct Source {
 }
 
 impl Source {
-    pub(crate) fn new(topic: &str, phase: TieredPhase) -> Self {
+    pub(crate) fn new(topic: &str, phase: BucketPhase) -> Self {
         Self::with_producers(topic, phase, &ProducerSnapshot::default())
     }
 
     /// Each footer contains these producers.
-    fn with_producers(topic: &str, phase: TieredPhase, producers: &ProducerSnapshot) -> Self {
+    fn with_producers(topic: &str, phase: BucketPhase, producers: &ProducerSnapshot) -> Self {
         let (store, platform) = (MemoryStore::new(1), Platform::start());
         store.set_faults(StoreFaults { has_short_pages: true, ..StoreFaults::default() });
         let key = TopicIdPartition { topic: TopicId(platform.uuid()), partition: 0 };
@@ -80,7 +80,7 @@ impl Source {
         let (id, replicas) = (Bytes::copy_from_slice(key.topic.0.as_bytes()), vec![0, 1]);
         let (head, oldest) = (source.entries[7], source.entries[0]);
         let objects = Some(TieredObjects { head, oldest, end_epoch: 7, ..TieredObjects::default() });
-        let state = TieredState { phase, generation: 2, version: 0, log_start: LogStart(5), objects };
+        let state = BucketState { phase, generation: 2, version: 0, log_start: LogStart(5), objects };
         source.apply(TopicRecord { id: id.clone(), name: topic.into(), ..TopicRecord::default() });
         source.apply(PartitionRecord { topic_id: id, isr: replicas.clone(), replicas, ..PartitionRecord::default() });
         source.apply(TieredPartitionRecord::new(key, &state));
@@ -100,8 +100,8 @@ impl Source {
         key
     }
 
-    pub(crate) fn state(&self) -> TieredState {
-        **self.image.tiered(self.key).unwrap()
+    pub(crate) fn state(&self) -> BucketState {
+        **self.image.bucket_state(self.key).unwrap()
     }
 
     pub(crate) fn path(&self, cluster: &str, object: usize) -> String {
@@ -144,7 +144,9 @@ fn offsets(losses: &[Loss]) -> Vec<(Offset, Offset)> {
 
 #[tokio::test(start_paused = true)]
 async fn an_intact_backup_is_described_and_verified_without_a_write() {
-    for (phase, kind) in [(TieredPhase::Active, "tiered"), (TieredPhase::Backup, "backup")] {
+    for (phase, kind) in
+        [(BucketPhase::Tiered(TieredPhase::Active), "tiered"), (BucketPhase::Backup(BackupPhase::Uploading), "backup")]
+    {
         let source = Source::new("t", phase);
         let before = source.store.objects();
         let (cluster, snapshot, topics) = source.backups().describe(&RestoreChoice::default()).await.unwrap();
@@ -159,7 +161,7 @@ async fn an_intact_backup_is_described_and_verified_without_a_write() {
 
 #[tokio::test(start_paused = true)]
 async fn a_cluster_is_chosen_only_if_no_other_one_has_a_snapshot() {
-    let source = Source::new("t", TieredPhase::Active);
+    let source = Source::new("t", BucketPhase::Tiered(TieredPhase::Active));
     source.store.insert("other/probes/0000000000", Bytes::new());
     assert_eq!(source.choose(None).await, Ok(1));
     source.upload_snapshot("new", 5);
@@ -182,7 +184,7 @@ async fn an_unusable_newest_snapshot_is_never_replaced_silently() {
         let text = source.choose(None).await.unwrap_err().to_string();
         assert!(text.contains(cause) && text.contains("specify snapshot 1,"), "{text}");
     }
-    let mut source = Source::new("t", TieredPhase::Active);
+    let mut source = Source::new("t", BucketPhase::Tiered(TieredPhase::Active));
     let second = source.upload_snapshot("old", 2);
     let intact = source.store.object(&second).unwrap();
     source.flip(&second, 90);
@@ -255,7 +257,7 @@ impl Source {
 #[tokio::test(start_paused = true)]
 async fn a_bucket_in_another_format_is_neither_restored_nor_changed() {
     for (version, reason) in [(2, "an earlier version"), (FORMAT_VERSION + 1, "a newer version")] {
-        let source = Source::new("t", TieredPhase::Active);
+        let source = Source::new("t", BucketPhase::Tiered(TieredPhase::Active));
         source.store.set_faults(StoreFaults::default());
         source.set_format(version);
         let error = source.verify("old").await.unwrap_err();
@@ -279,7 +281,7 @@ async fn a_bucket_in_another_format_is_neither_restored_nor_changed() {
 
 #[tokio::test(start_paused = true)]
 async fn a_damaged_format_version_is_not_taken_for_another_format() {
-    let source = Source::new("t", TieredPhase::Active);
+    let source = Source::new("t", BucketPhase::Tiered(TieredPhase::Active));
     source.flip(source.store.objects().keys().find(|key| key.contains("/snapshots/")).unwrap(), 11);
     assert!(matches!(source.verify("old").await, Err(BackupError::Unreadable(_))));
     for cluster in ["old", "new"] {
@@ -290,7 +292,7 @@ async fn a_damaged_format_version_is_not_taken_for_another_format() {
 #[tokio::test(start_paused = true)]
 async fn the_format_check_passes_over_a_snapshot_that_cannot_be_read() {
     for version in [2, FORMAT_VERSION] {
-        let source = Source::new("t", TieredPhase::Active);
+        let source = Source::new("t", BucketPhase::Tiered(TieredPhase::Active));
         source.set_format(version);
         source.store.set_faults(StoreFaults { latency: Duration::from_millis(10), ..StoreFaults::default() });
         let bucket = source.checked_bucket("old");
@@ -312,7 +314,7 @@ async fn the_format_check_passes_over_a_snapshot_that_cannot_be_read() {
 
 #[tokio::test(start_paused = true)]
 async fn neighbours_cost_a_new_cluster_little_memory_and_time() {
-    let source = Source::new("t", TieredPhase::Active);
+    let source = Source::new("t", BucketPhase::Tiered(TieredPhase::Active));
     source.store.set_faults(StoreFaults::default());
     let snapshot = snapshot_key(SnapshotName { number: 1, id: 1 });
     source.store.insert(&format!("large/{snapshot}"), vec![0_u8; 1 << 20].into());
@@ -331,7 +333,7 @@ async fn neighbours_cost_a_new_cluster_little_memory_and_time() {
 #[tokio::test(start_paused = true)]
 async fn a_tiered_partition_loses_only_the_unreadable_object() {
     for (object, defect) in (0..8).flat_map(|object| ["missing", "block", "footer"].map(|defect| (object, defect))) {
-        let source = Source::new("t", TieredPhase::Active);
+        let source = Source::new("t", BucketPhase::Tiered(TieredPhase::Active));
         let (path, entry) = (source.path("old", object), source.entries[object]);
         match defect {
             "missing" => drop(source.store.remove(&path)),
@@ -353,7 +355,7 @@ async fn a_tiered_partition_loses_only_the_unreadable_object() {
 
 #[tokio::test(start_paused = true)]
 async fn objects_that_were_given_up_are_carried_over_even_if_no_list_names_them() {
-    let source = Source::new("t", TieredPhase::Active);
+    let source = Source::new("t", BucketPhase::Tiered(TieredPhase::Active));
     for object in [0, 4, 5, 7] {
         source.store.insert(&source.path("old", object), Bytes::from("lost"));
     }
@@ -366,7 +368,7 @@ async fn objects_that_were_given_up_are_carried_over_even_if_no_list_names_them(
 
 #[tokio::test(start_paused = true)]
 async fn offsets_that_no_list_leads_to_are_lost_and_retention_can_pass_them() {
-    let source = Source::new("t", TieredPhase::Active);
+    let source = Source::new("t", BucketPhase::Tiered(TieredPhase::Active));
     for object in [4, 5] {
         source.store.remove(&source.path("old", object));
     }
@@ -385,7 +387,7 @@ async fn a_backup_keeps_its_newest_unbroken_run() {
         ((0..8).collect(), (80, 80), vec![(5, 80)]),
     ];
     for (missing, kept, lost) in cases {
-        let mut source = Source::new("t", TieredPhase::Restoring);
+        let mut source = Source::new("t", BucketPhase::Backup(BackupPhase::Restoring));
         for object in missing {
             source.store.remove(&source.path("old", object));
         }
@@ -408,7 +410,7 @@ async fn the_loss_of_a_head_includes_the_transactions_that_the_restore_aborts() 
         builder.append(0, None, None, &[]);
         let mut producers = ProducerSnapshot::default();
         producers.apply(&builder.build(), 0);
-        let source = Source::with_producers("t", TieredPhase::Backup, &producers);
+        let source = Source::with_producers("t", BucketPhase::Backup(BackupPhase::Uploading), &producers);
         source.store.remove(&source.path("old", 7));
         let losses = source.verify("old").await.unwrap().losses;
         assert_eq!(offsets(&losses), [(lost_from, 80)]);
@@ -420,7 +422,9 @@ async fn the_loss_of_a_head_includes_the_transactions_that_the_restore_aborts() 
 #[tokio::test(start_paused = true)]
 async fn the_store_copies_each_object_once_and_only_the_records_of_backups_are_checked() {
     let url: StoreUrl = "s3://bucket".parse().unwrap();
-    for (phase, loss_count) in [(TieredPhase::Active, 0), (TieredPhase::Backup, 1)] {
+    for (phase, loss_count) in
+        [(BucketPhase::Tiered(TieredPhase::Active), 0), (BucketPhase::Backup(BackupPhase::Uploading), 1)]
+    {
         let source = Source::new("t", phase);
         source.flip(&source.path("old", 0), 30);
         source.store.insert(&source.path("new", 3), Bytes::from("truncated"));
@@ -433,7 +437,7 @@ async fn the_store_copies_each_object_once_and_only_the_records_of_backups_are_c
 
 #[tokio::test(start_paused = true)]
 async fn a_failing_store_never_causes_a_loss() {
-    let source = Source::new("t", TieredPhase::Active);
+    let source = Source::new("t", BucketPhase::Tiered(TieredPhase::Active));
     source.store.insert(&source.path("old", 3), Bytes::from("lost"));
     source.store.set_faults(StoreFaults { failure_per_mille: 450, ..StoreFaults::default() });
     let mut failures = 0;
@@ -450,7 +454,7 @@ async fn a_failing_store_never_causes_a_loss() {
 #[tokio::test(start_paused = true)]
 async fn a_verification_follows_a_source_that_has_deleted_an_expired_object() {
     for (snapshot, deleted, expected) in [(None, 0, (2, 0)), (Some(1), 0, (1, 1)), (None, 3, (1, 1))] {
-        let mut source = Source::new("t", TieredPhase::Active);
+        let mut source = Source::new("t", BucketPhase::Tiered(TieredPhase::Active));
         source.apply(TieredPartitionRecord::new(source.key, &source.state().starting_at(LogStart(10))));
         let move_on = |_: u64, _: u64| {
             if source.store.remove(&source.path("old", deleted)).is_some() {
@@ -466,7 +470,7 @@ async fn a_verification_follows_a_source_that_has_deleted_an_expired_object() {
 #[tokio::test(start_paused = true)]
 async fn a_verification_follows_a_source_that_has_deleted_the_input_of_a_merge() {
     for (deleted, expected) in [(&[6][..], (2, 0)), (&[3], (1, 1)), (&[3, 6], (2, 1))] {
-        let mut source = Source::new("t", TieredPhase::Active);
+        let mut source = Source::new("t", BucketPhase::Tiered(TieredPhase::Active));
         let state = source.state();
         let [input, object] = [6, 7].map(|index| source.store.object(&source.path("old", index)).unwrap());
         let (_, footer) = odradek_tiering::decode_object(source.key, &source.entries[7].name, &object).unwrap();
@@ -474,7 +478,7 @@ async fn a_verification_follows_a_source_that_has_deleted_the_input_of_a_merge()
         let (merged, footer) = merge_objects(source.key, &[input], (&object, &footer), 1).unwrap().unwrap();
         source.store.insert(&format!("old/{}", object_key(source.key, &footer.entry.name)), merged);
         let objects = state.objects.map(|objects| TieredObjects { head: footer.entry, ..objects });
-        source.apply(TieredPartitionRecord::new(source.key, &TieredState { objects, ..state }));
+        source.apply(TieredPartitionRecord::new(source.key, &BucketState { objects, ..state }));
         let move_on = |_: u64, _: u64| {
             if deleted.iter().filter_map(|index| source.store.remove(&source.path("old", *index))).count() > 0 {
                 source.upload_snapshot("old", 2);
@@ -488,7 +492,7 @@ async fn a_verification_follows_a_source_that_has_deleted_the_input_of_a_merge()
 #[tokio::test(start_paused = true)]
 async fn objects_that_vanish_together_with_their_snapshot_are_no_loss() {
     for snapshot in [None, Some(2)] {
-        let source = Source::new("t", TieredPhase::Backup);
+        let source = Source::new("t", BucketPhase::Backup(BackupPhase::Uploading));
         let key = source.upload_snapshot("old", 2);
         let expire = |_: u64, _: u64| {
             source.store.remove(&key);

@@ -14,8 +14,8 @@ use std::sync::Arc;
 use bytes::Bytes;
 use odradek_metadata::Image;
 use odradek_model::{
-    LogStart, ObjectEntry, ObjectName, Offset, TieredObjects, TieredPhase, TieredState, TopicId, TopicIdPartition,
-    TopicName,
+    BackupPhase, BucketPhase, BucketState, LogStart, ObjectEntry, ObjectName, Offset, TieredObjects, TopicId,
+    TopicIdPartition, TopicName,
 };
 use odradek_objects::StoreUrl;
 use odradek_tiering::FOOTER_READ_BYTES;
@@ -30,7 +30,7 @@ use super::window::ReadWindow;
 use crate::bucket::{Bucket, RemoteError};
 use crate::chain::{self, UnusableList};
 use crate::fallback;
-use crate::restore::producers_of;
+use crate::replica_source::producers_of;
 
 /// Further losses are only counted. This keeps the report about an emptied bucket below a megabyte.
 const MAX_LOSSES: usize = 1000;
@@ -39,7 +39,7 @@ const MAX_LOSSES: usize = 1000;
 pub(crate) struct PartitionChain {
     pub(crate) topic: TopicName,
     pub(crate) key: TopicIdPartition,
-    pub(crate) state: Arc<TieredState>,
+    pub(crate) state: Arc<BucketState>,
 }
 
 impl PartitionChain {
@@ -47,7 +47,7 @@ impl PartitionChain {
     pub(crate) fn all_in(image: &Image) -> Vec<Self> {
         let mut chains = Vec::new();
         for topic in image.topics() {
-            let states = topic.tiered_partitions().filter(|(_, state)| state.objects.is_some());
+            let states = topic.bucket_states().filter(|(_, state)| state.objects.is_some());
             chains.extend(states.map(|(key, state)| Self { topic: topic.name.clone(), key, state: Arc::clone(state) }));
         }
         chains
@@ -93,7 +93,7 @@ pub(crate) struct WalkOutcome {
     pub(crate) loss_count: u64,
     pub(crate) losses: Vec<Loss>,
     /// The new states of the backups that have losses, by the partitions of the source.
-    pub(crate) shortened: BTreeMap<TopicIdPartition, TieredState>,
+    pub(crate) shortened: BTreeMap<TopicIdPartition, BucketState>,
     /// The oldest missing object of each partition, which is the first one to expire, and the newest, which is the first one
     /// that a merge replaces.
     pub(super) missing: BTreeMap<TopicIdPartition, (ObjectName, ObjectName)>,
@@ -105,7 +105,9 @@ impl WalkOutcome {
     /// Whether this newer metadata no longer needs one of the missing objects.
     pub(super) async fn has_missed_unneeded_object(&self, source: &Bucket, newer: &Image) -> Result<bool, RemoteError> {
         for (&key, (oldest, newest)) in &self.missing {
-            let Some(state) = newer.tiered(key).filter(|state| !is_expired(state, oldest)) else { return Ok(true) };
+            let Some(state) = newer.bucket_state(key).filter(|state| !is_expired(state, oldest)) else {
+                return Ok(true);
+            };
             if state.objects.is_some_and(|objects| objects.head.merges > 0)
                 && let Ok(entries) = source.with_retries(|| chain::look_up(source, key, state, newest.base)).await?
                 && entries.first().is_some_and(|entry| entry.name.end > newest.end)
@@ -419,7 +421,12 @@ impl<'a> Walk<'a> {
         let (start, end) = (old.log_start.0, old.tiered_end());
         let kept = run.ends.map_or(start..start, |(first, last)| first.name.base.max(start)..last.name.end);
         let mut lost_from = kept.end;
-        let mut state = TieredState { phase: TieredPhase::Backup, log_start: LogStart(end), objects: None, ..*old };
+        let mut state = BucketState {
+            phase: BucketPhase::Backup(BackupPhase::Uploading),
+            log_start: LogStart(end),
+            objects: None,
+            ..*old
+        };
         if let Some(((oldest, head), objects)) = run.ends.zip(old.objects) {
             let mut objects = TieredObjects { head, oldest, ..objects };
             if kept.end < end {

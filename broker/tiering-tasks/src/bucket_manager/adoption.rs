@@ -11,8 +11,8 @@ use std::collections::BTreeMap;
 
 use odradek_metadata::{AdoptedPartition, AlterBackup, AlterBucket, Image};
 use odradek_model::{
-    ADOPT_STALL_ID, BACKUP_ENABLE, LogStart, ObjectEntry, ObjectName, Offset, RESUME_STALL_ID, TieredObjects,
-    TieredPhase, TieredState, TopicDefaults, TopicIdPartition, TopicOverrides, TopicSettings,
+    ADOPT_STALL_ID, BACKUP_ENABLE, BackupPhase, BucketPhase, BucketState, LogStart, ObjectEntry, ObjectName, Offset,
+    RESUME_STALL_ID, TieredObjects, TieredPhase, TopicDefaults, TopicIdPartition, TopicOverrides, TopicSettings,
 };
 use odradek_platform::threads::on_blocking_thread;
 use odradek_tiering::bucket_manager::{
@@ -107,8 +107,8 @@ async fn take_step(
         execute(parts, AlterBucket::EndConflict { conflict_id, adopted_through: adoption.adopted_through }).await?;
         return Ok(true);
     };
-    let state = parts.metadata.image().tiered(key).map(|state| **state);
-    if let Some(state) = state.filter(|state| state.phase == TieredPhase::Backup) {
+    let state = parts.metadata.image().bucket_state(key).map(|state| **state);
+    if let Some(state) = state.filter(|state| state.phase == BackupPhase::Uploading) {
         reset_backup(parts, key, state.generation).await?;
     } else if let Some(state) = state.filter(|state| state.phase == TieredPhase::Active) {
         let found = search(manager, key, &state, adoption.lost.as_ref()).await?;
@@ -142,11 +142,11 @@ async fn begin(parts: &ManagerParts) -> Result<Adoption, ManagerError> {
     let adopted_through = list_and_check(parts, None).await?.highest_number;
     let lost = read_snapshot_and_skip_ids(parts).await?;
     Box::pin(check_newest_objects(parts, lost.as_ref().filter(|lost| !lost.has_conflict))).await?;
-    Ok(Adoption { lost, adopted_through, remaining: tiered_partitions(&parts.metadata.image()) })
+    Ok(Adoption { lost, adopted_through, remaining: partitions_with_states(&parts.metadata.image()) })
 }
 
-fn tiered_partitions(image: &Image) -> Vec<TopicIdPartition> {
-    image.topics().flat_map(|topic| topic.tiered_partitions()).map(|(key, _)| key).collect()
+fn partitions_with_states(image: &Image) -> Vec<TopicIdPartition> {
+    image.topics().flat_map(|topic| topic.bucket_states()).map(|(key, _)| key).collect()
 }
 
 /// Reads the newest unknown snapshot, and skips the producer ids that its cluster has used.
@@ -184,7 +184,7 @@ fn check_backups(own: &Image, lost: &Image, has_backups: bool) -> Result<(), Str
         let became_tiered = (0..topic.partitions.len() as i32).any(|partition| {
             let key = TopicIdPartition { topic: topic.id, partition };
             backup_generation(own, key, has_backups)
-                .zip(lost.tiered(key))
+                .zip(lost.bucket_state(key))
                 .is_some_and(|(generation, lost)| lost.phase.is_switched_on() && lost.generation > generation)
         });
         if became_tiered {
@@ -201,12 +201,14 @@ fn check_backups(own: &Image, lost: &Image, has_backups: bool) -> Result<(), Str
 
 /// The generation of a partition that has a backup, or gets one after the conflict.
 fn backup_generation(image: &Image, key: TopicIdPartition, has_backups: bool) -> Option<u32> {
-    use TieredPhase::{Active, Backfilling, Backup, Disabled, Restoring, Starting, Stopping};
-    let (phase, generation) = image.tiered(key).map_or((Disabled, 0), |state| (state.phase, state.generation));
+    use BackupPhase::{Restoring, Uploading};
+    use BucketPhase::{Backup, Disabled, Tiered};
+    use TieredPhase::{Active, Backfilling, Starting, Stopping};
+    let (phase, generation) = image.bucket_state(key).map_or((Disabled, 0), |state| (state.phase, state.generation));
     let gets_backup = match phase {
-        Backup => true,
-        Stopping | Backfilling | Disabled => has_backups && image.partition(key).is_some(),
-        Starting | Active | Restoring => false,
+        Backup(Uploading) => true,
+        Tiered(Stopping | Backfilling) | Disabled => has_backups && image.partition(key).is_some(),
+        Tiered(Starting | Active) | Backup(Restoring) => false,
     };
     gets_backup.then_some(generation)
 }
@@ -250,7 +252,7 @@ async fn check_newest_objects(parts: &ManagerParts, trusted: Option<&Evidence>) 
 fn check_retention(own: &Image, lost: &Image, configured: &TopicDefaults) -> Result<(), String> {
     let [own_defaults, lost_defaults] = [own, lost].map(|image| image.topic_defaults(configured, None));
     for topic in own.topics() {
-        let is_active = topic.tiered_partitions().any(|(_, state)| state.phase == TieredPhase::Active);
+        let is_active = topic.bucket_states().any(|(_, state)| state.phase == TieredPhase::Active);
         let Some(lost_topic) = lost.topic_by_id(topic.id).filter(|_| is_active) else { continue };
         let limits = retention_limits(&topic.overrides, &own_defaults);
         let lost_limits = retention_limits(&lost_topic.overrides, &lost_defaults);
@@ -280,7 +282,7 @@ fn retention_limits(overrides: &TopicOverrides, defaults: &TopicDefaults) -> [(&
 async fn search(
     manager: &BucketManager,
     key: TopicIdPartition,
-    state: &TieredState,
+    state: &BucketState,
     lost: Option<&Evidence>,
 ) -> Result<AdoptedPartition, ManagerError> {
     let parts = &manager.parts;
@@ -342,7 +344,7 @@ async fn search(
                 let decided = trusted
                     .and_then(|lost| lost.state(key))
                     .map_or(0, |lost| lost.tiered_end().max(state.tiered_end()));
-                let chosen = TieredState { generation: listed.head.generation, log_start, objects, ..state };
+                let chosen = BucketState { generation: listed.head.generation, log_start, objects, ..state };
                 let live = LiveChain { manager, key, state: &chosen };
                 check_later_uploads(&live, listed.head, decided, state.generation, trusted).await?;
             }
@@ -432,7 +434,7 @@ async fn continues_committed(
     key: TopicIdPartition,
     base: Offset,
     footer: &Footer,
-    committed: &TieredState,
+    committed: &BucketState,
 ) -> Result<bool, RemoteError> {
     let Some(objects) = committed.objects else { return Ok(false) };
     let (head, last) = (objects.head.name, footer.entry.name);
@@ -441,7 +443,7 @@ async fn continues_committed(
     }
     // Only listed objects are looked up: the committed head, a merge that has replaced it, or else its successor.
     let offset = base.max(head.end - 1);
-    let state = TieredState { objects: Some(TieredObjects { head: footer.entry, ..objects }), ..*committed };
+    let state = BucketState { objects: Some(TieredObjects { head: footer.entry, ..objects }), ..*committed };
     let entries = parts.bucket.with_retries(|| chain::entries_at(&parts.bucket, key, &state, offset)).await?;
     Ok(entries
         .first()
@@ -458,8 +460,8 @@ async fn summarize(
     let head = footer.entry;
     // The default for the oldest object ends at 0, so readers take it for stale.
     let mut objects = TieredObjects { head, end_epoch: footer.state.end_epoch, ..TieredObjects::default() };
-    let state = TieredState {
-        phase: TieredPhase::Active,
+    let state = BucketState {
+        phase: BucketPhase::Tiered(TieredPhase::Active),
         generation: head.name.generation,
         version: 0,
         log_start,

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use odradek_metadata::{AlterBackup, AlterBucket, MAX_FORGOTTEN_TOPICS};
-use odradek_model::{ObjectName, Offset, TieredPhase, TopicIdPartition};
+use odradek_model::{BackupPhase, ObjectName, Offset, TopicIdPartition};
 use odradek_tiering::PlantedBug;
 use odradek_tiering::bucket_manager::{Evidence, Findings, FullScan, Problem, RoundPlan, ScanStep, is_expired};
 use odradek_tiering::keys::{ParsedKey, SNAPSHOT_PREFIX, object_key, parse_key, snapshot_key};
@@ -250,10 +250,10 @@ impl Round<'_> {
         let parts = &self.manager.parts;
         if matches!(error, RemoteError::Unavailable(_)) {
             self.failure = Some(error);
-        } else if let Some(state) = parts.metadata.image().tiered(key).filter(|state| !is_expired(state, name)) {
+        } else if let Some(state) = parts.metadata.image().bucket_state(key).filter(|state| !is_expired(state, name)) {
             parts.bucket.report_unreadable(&error);
             let is_same_chain = self.evidence.state(key).is_some_and(|judged| judged.generation == state.generation);
-            if state.phase == TieredPhase::Backup && is_same_chain {
+            if state.phase == BackupPhase::Uploading && is_same_chain {
                 self.broken_backups.insert(key, state.generation);
             }
         }

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 //! Reads an object that may be an orphan, and compares it with the chain.
 use bytes::Bytes;
-use odradek_model::{ObjectEntry, ObjectName, Offset, TieredState, TopicIdPartition};
+use odradek_model::{BucketState, ObjectEntry, ObjectName, Offset, TopicIdPartition};
 use odradek_records::BatchHeader;
 use odradek_tiering::PlantedBug;
 use odradek_tiering::bucket_manager::duplicated_until;
@@ -32,7 +32,7 @@ pub(super) enum Verdict {
 pub(super) struct LiveChain<'a> {
     pub(super) manager: &'a BucketManager,
     pub(super) key: TopicIdPartition,
-    pub(super) state: &'a TieredState,
+    pub(super) state: &'a BucketState,
 }
 
 impl LiveChain<'_> {

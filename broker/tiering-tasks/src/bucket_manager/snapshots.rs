@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use odradek_metadata::{AlterBackup, AlterBucket, Image, MAX_SNAPSHOT_NAMES};
-use odradek_model::{DELETED_TOPIC_RETENTION, MonotonicTime, SnapshotName, TieredPhase};
+use odradek_model::{BackupPhase, DELETED_TOPIC_RETENTION, MonotonicTime, SnapshotName};
 use odradek_platform::threads::on_blocking_thread;
 use odradek_tiering::bucket_manager::{Cuts, Evidence, encode_snapshot};
 use odradek_tiering::keys::{ParsedKey, SNAPSHOT_PREFIX, parse_key, snapshot_key};
@@ -152,8 +152,8 @@ async fn is_oldest_backup_missing(parts: &ManagerParts) -> Result<bool, RemoteEr
     let image = parts.metadata.image();
     let oldest = image
         .topics()
-        .flat_map(|topic| topic.tiered_partitions())
-        .filter(|(_, state)| state.phase == TieredPhase::Backup)
+        .flat_map(|topic| topic.bucket_states())
+        .filter(|(_, state)| state.phase == BackupPhase::Uploading)
         .filter_map(|(key, state)| Some((key, state.objects?.head)))
         .min_by_key(|(_, head)| head.created_ms);
     let Some((key, head)) = oldest else { return Ok(false) };
@@ -168,7 +168,7 @@ async fn is_oldest_backup_missing(parts: &ManagerParts) -> Result<bool, RemoteEr
 }
 
 fn has_backup(image: &Image) -> bool {
-    image.topics().flat_map(|topic| topic.tiered_partitions()).any(|(_, state)| state.phase == TieredPhase::Backup)
+    image.topics().flat_map(|topic| topic.bucket_states()).any(|(_, state)| state.phase == BackupPhase::Uploading)
 }
 
 async fn upload(manager: &BucketManager, term: Term, cuts: &mut Cuts) -> Result<Uploaded, ManagerError> {
@@ -212,7 +212,7 @@ async fn check_one_head(parts: &ManagerParts) {
     let image = parts.metadata.image();
     let first = image
         .topics()
-        .flat_map(|topic| topic.tiered_partitions())
+        .flat_map(|topic| topic.bucket_states())
         .find_map(|(key, state)| Some((key, state.objects?.head)));
     let Some((key, head)) = first else { return };
     if let Err(error) = parts.bucket.with_retries(|| chain::read_footer(&parts.bucket, key, head.name, head.size)).await

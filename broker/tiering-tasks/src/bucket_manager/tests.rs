@@ -15,8 +15,8 @@ use odradek_metadata::{
     decide,
 };
 use odradek_model::{
-    ClusterId, DELETED_TOPIC_RETENTION, LogStart, ObjectName, Offset, TieredObjects, TieredPhase, TieredState, TopicId,
-    TopicIdPartition,
+    BucketPhase, BucketState, ClusterId, DELETED_TOPIC_RETENTION, LogStart, ObjectName, Offset, TieredObjects,
+    TieredPhase, TopicId, TopicIdPartition,
 };
 use odradek_objects::{MemoryStore, Operation, StoreErrorKind, StoreFaults};
 use odradek_peers::controller::{CommittedReply, ControllerInbox, ControllerStatus, NodeEvent, channel};
@@ -48,17 +48,17 @@ struct Test {
     /// The leader epoch in the names of new objects.
     leader_epoch: i32,
     /// The phase of new states.
-    phase: TieredPhase,
+    phase: BucketPhase,
     leaders: Arc<Leaders>,
 }
 
 impl Test {
     /// An active controller whose metadata contains the first three objects.
     fn new() -> Self {
-        Self::with(TieredPhase::Active, &[(DELETED_TOPIC_RETENTION, "0")])
+        Self::with(BucketPhase::Tiered(TieredPhase::Active), &[(DELETED_TOPIC_RETENTION, "0")])
     }
 
-    fn with(phase: TieredPhase, further_settings: &[(&str, &str)]) -> Self {
+    fn with(phase: BucketPhase, further_settings: &[(&str, &str)]) -> Self {
         let seconds = [("delete.delay", DELAY), ("full.listing.interval", FULL_INTERVAL), ("snapshot.interval", 10)];
         let settings = seconds.map(|(name, seconds)| (format!("remote.log.{name}.ms"), (seconds * 1000).to_string()));
         let further = further_settings.iter().map(|&(name, value)| (name.to_owned(), value.to_owned()));
@@ -160,7 +160,7 @@ impl Test {
         let [oldest, head] = [log_start, end - 1].map(|offset| self.chain[offset as usize / 10].entry);
         let objects = Some(TieredObjects { head, oldest, ..TieredObjects::default() });
         let (log_start, version) = (LogStart(log_start), self.image.end_offset());
-        let state = TieredState { phase: self.phase, generation: self.generation, version, log_start, objects };
+        let state = BucketState { phase: self.phase, generation: self.generation, version, log_start, objects };
         self.apply(&[TieredPartitionRecord::new(self.key, &state).into()]);
     }
 
@@ -326,7 +326,7 @@ async fn a_restored_cluster_deletes_nothing_until_it_may_adopt_the_bucket() {
 
     test.approve(conflict_id);
     test.run_for(2 * DELAY).await;
-    let state = test.image.tiered(test.key).unwrap();
+    let state = test.image.bucket_state(test.key).unwrap();
     let (head, oldest) = (test.chain[3].entry, test.chain[2].entry);
     assert_eq!(state.objects, Some(TieredObjects { head, oldest, end_epoch: 0, max_timestamp: 39, is_adopted: true }));
     assert_eq!(
@@ -350,7 +350,7 @@ async fn an_adoption_takes_a_newer_generation_with_the_same_end_only_if_it_was_c
         let conflict_id = test.restore_later(old).await;
         test.approve(conflict_id);
         test.run_for(2 * DELAY).await;
-        assert_eq!(test.image.tiered(test.key).unwrap().objects.unwrap().head, test.chain[2].entry);
+        assert_eq!(test.image.bucket_state(test.key).unwrap().objects.unwrap().head, test.chain[2].entry);
         assert!(test.image.bucket_conflict().is_none() && test.is_stored(&test.chain[2]));
     }
 }
@@ -367,7 +367,7 @@ async fn an_adoption_waits_for_a_head_that_cannot_be_read() {
     assert!(test.image.bucket_conflict().is_some() && test.manager.status().problems[0].contains(&path));
     test.store.insert(&path, intact);
     test.run_for(DELAY).await;
-    assert_eq!((test.image.bucket_conflict(), test.image.tiered(test.key).unwrap().tiered_end()), (None, 40));
+    assert_eq!((test.image.bucket_conflict(), test.image.bucket_state(test.key).unwrap().tiered_end()), (None, 40));
 }
 
 #[tokio::test(start_paused = true)]
@@ -383,7 +383,7 @@ async fn an_adoption_passes_a_lost_object_but_not_an_unfinished_upload() {
     }
     test.approve(conflict_id);
     test.run_for(2 * DELAY).await;
-    assert_eq!(test.image.tiered(test.key).unwrap().objects.unwrap().head, test.chain[3].entry);
+    assert_eq!(test.image.bucket_state(test.key).unwrap().objects.unwrap().head, test.chain[3].entry);
     assert!(test.manager.status().problems[0].contains(&test.path(&test.chain[2])));
 }
 
@@ -399,7 +399,10 @@ async fn the_original_resumes_without_the_uploads_and_deletions_of_its_copy() {
     let value = Some(test.image.bucket_conflict().expect("a conflict").id.to_string());
     test.apply(&[BrokerSettingRecord { broker_id: -1, name: RESUME_STALL_ID.into(), value }.into()]);
     test.run_for(3 * DELAY).await;
-    assert_eq!((test.image.bucket_conflict(), test.image.tiered(test.key)), (None, original.tiered(test.key)));
+    assert_eq!(
+        (test.image.bucket_conflict(), test.image.bucket_state(test.key)),
+        (None, original.bucket_state(test.key))
+    );
     assert_eq!(test.stored_bases(), [0, 10, 20, 30]);
 }
 
@@ -429,11 +432,11 @@ async fn an_adoption_waits_while_the_retention_is_shorter_than_in_the_lost_metad
         test.run_for(DELAY).await;
         let problem = test.manager.status().problems.remove(0);
         assert!(problem.contains(&format!("`odradek topic alter t --set {name}={value}`")), "{problem}");
-        assert_eq!(test.image.tiered(test.key).unwrap().tiered_end(), 30);
+        assert_eq!(test.image.bucket_state(test.key).unwrap().tiered_end(), 30);
         test.apply(&[set(name, value)]);
     }
     test.run_for(DELAY).await;
-    assert_eq!((test.image.bucket_conflict(), test.image.tiered(test.key).unwrap().tiered_end()), (None, 40));
+    assert_eq!((test.image.bucket_conflict(), test.image.bucket_state(test.key).unwrap().tiered_end()), (None, 40));
 }
 
 #[tokio::test(start_paused = true)]
@@ -444,7 +447,7 @@ async fn an_adoption_prefers_the_committed_head_to_longer_orphans() {
     let conflict_id = test.lose_metadata().await;
     test.approve(conflict_id);
     test.run_for(DELAY).await;
-    assert_eq!(test.image.tiered(test.key).unwrap().objects.unwrap().head, test.chain[3].entry);
+    assert_eq!(test.image.bucket_state(test.key).unwrap().objects.unwrap().head, test.chain[3].entry);
     assert!(test.image.bucket_conflict().is_none() && test.is_stored(&orphan));
 }
 
@@ -467,7 +470,7 @@ async fn after_a_second_restore_a_person_chooses_between_chains_that_differ() {
             test.store.remove(&path);
             test.run_for(DELAY).await;
         }
-        assert_eq!(test.image.tiered(test.key).unwrap().objects.unwrap().head, longer);
+        assert_eq!(test.image.bucket_state(test.key).unwrap().objects.unwrap().head, longer);
     }
 }
 
@@ -479,8 +482,8 @@ async fn a_partition_whose_chain_the_original_has_deleted_starts_over_despite_a_
         if deletes_topic {
             test.decide(&DeleteTopics { topics: vec![TopicReference::Id(test.key.topic)] }.into());
         } else {
-            let (phase, version) = (TieredPhase::Disabled, test.image.end_offset());
-            let state = TieredState { phase, generation: 3, version, log_start: LogStart(5), objects: None };
+            let (phase, version) = (BucketPhase::Disabled, test.image.end_offset());
+            let state = BucketState { phase, generation: 3, version, log_start: LogStart(5), objects: None };
             test.apply(&[TieredPartitionRecord::new(test.key, &state).into()]);
         }
         let conflict_id = test.restore_later(old).await;
@@ -488,8 +491,11 @@ async fn a_partition_whose_chain_the_original_has_deleted_starts_over_despite_a_
         test.upload(Some(&test.chain[2]), 40, None);
         test.approve(conflict_id);
         test.run_for(DELAY).await;
-        let state = test.image.tiered(test.key).unwrap();
-        assert_eq!((test.image.bucket_conflict(), state.phase, state.objects), (None, TieredPhase::Starting, None));
+        let state = test.image.bucket_state(test.key).unwrap();
+        assert_eq!(
+            (test.image.bucket_conflict(), state.phase, state.objects),
+            (None, BucketPhase::Tiered(TieredPhase::Starting), None)
+        );
         assert_eq!(state.log_start, LogStart(if deletes_topic { 0 } else { 5 }));
     }
 }
@@ -523,7 +529,7 @@ async fn an_unproven_replacement_waits_for_a_person_if_a_later_leader_has_upload
         if differs_at.is_some() {
             test.store.remove(&test.path(&replacement));
             test.run_for(DELAY).await;
-            assert_eq!(test.image.tiered(test.key).unwrap().objects.unwrap().head, later.entry);
+            assert_eq!(test.image.bucket_state(test.key).unwrap().objects.unwrap().head, later.entry);
         }
     }
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use odradek_log::AbortedTransaction;
 use odradek_metadata::BrokerSettings;
-use odradek_model::{ClusterId, LogStart, TieredObjects, TieredPhase, Timestamp};
+use odradek_model::{BucketPhase, ClusterId, LogStart, TieredObjects, TieredPhase, Timestamp};
 use odradek_objects::{MemoryStore, StoreErrorKind, StoreFaults};
 use odradek_platform::clock::Clock;
 use odradek_records::{BatchBuilder, BatchOptions};
@@ -71,10 +71,16 @@ impl Chain {
         format!("c/{}", object_key(KEY, &self.entries[object].name))
     }
 
-    pub(crate) fn state(&self, log_start: Offset) -> TieredState {
+    pub(crate) fn state(&self, log_start: Offset) -> BucketState {
         let (head, oldest) = (*self.entries.last().unwrap(), self.entries[0]);
         let objects = Some(TieredObjects { head, oldest, end_epoch: 1, max_timestamp: 99, is_adopted: false });
-        TieredState { phase: TieredPhase::Active, generation: 1, version: 0, log_start: LogStart(log_start), objects }
+        BucketState {
+            phase: BucketPhase::Tiered(TieredPhase::Active),
+            generation: 1,
+            version: 0,
+            log_start: LogStart(log_start),
+            objects,
+        }
     }
 
     /// Stores an object that belongs to no chain, with one batch.

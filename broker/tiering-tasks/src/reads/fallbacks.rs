@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use odradek_model::{MonotonicTime, Offset, TieredState, Timestamp};
+use odradek_model::{BucketState, MonotonicTime, Offset, Timestamp};
 use odradek_platform::task_set::TaskSet;
 use odradek_tiering::reads::{Answer, ChainId, Query};
 use tokio::sync::Notify;
@@ -24,7 +24,7 @@ pub(super) type SearchKey = (ChainId, Offset);
 
 #[derive(Debug)]
 enum Phase {
-    Wanted(Arc<TieredState>),
+    Wanted(Arc<BucketState>),
     Running,
     Ended,
 }
@@ -58,7 +58,7 @@ impl Searches {
         search.failed_at.is_none()
     }
 
-    fn start_next(&mut self) -> Option<(SearchKey, Arc<TieredState>)> {
+    fn start_next(&mut self) -> Option<(SearchKey, Arc<BucketState>)> {
         if self.0.values().filter(|search| matches!(search.phase, Phase::Running)).count() >= MAX_RUNNING_SEARCHES {
             return None;
         }

@@ -4,7 +4,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use odradek_model::{LeaderEpoch, ObjectEntry, ObjectName, Offset, TieredState, TopicIdPartition};
+use odradek_model::{BucketState, LeaderEpoch, ObjectEntry, ObjectName, Offset, TopicIdPartition};
 use odradek_tiering::Footer;
 use odradek_tiering::keys::object_key;
 use odradek_tiering::upload::{MissingRecords, ReplicaAnswer, Survey, UploadLane, UploadPlace, UploadPlan, Verdict};
@@ -36,7 +36,7 @@ pub(super) enum JobResult {
     },
     ListRead {
         epoch: LeaderEpoch,
-        state: Arc<TieredState>,
+        state: Arc<BucketState>,
         offset: Offset,
         /// The entries begin at this offset. The objects between `offset` and it were given up.
         entries: Option<(Offset, Vec<ObjectEntry>)>,

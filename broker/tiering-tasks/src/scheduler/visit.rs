@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use odradek_log::SegmentSpan;
 use odradek_metadata::TieredProposal;
-use odradek_model::{MonotonicTime, Offset, TieredPhase, Timestamp, TopicIdPartition, TopicSettings};
+use odradek_model::{BackupPhase, MonotonicTime, Offset, Timestamp, TopicIdPartition, TopicSettings};
 use odradek_platform::threads::finished;
 use odradek_replication_tasks::events::{self, ReplicaEvent};
 use odradek_replication_tasks::{Replica, ReplicaTask, Replicas, TieredFacts};
@@ -18,7 +18,7 @@ use super::outcomes::{JobResult, Outcome};
 use super::{Leadership, Scheduler, Tracked};
 use crate::context::Backlog;
 use crate::uploads::Build;
-use crate::{chain, fallback, inquiry, merges, restore};
+use crate::{chain, fallback, inquiry, merges, replica_source};
 
 /// A replica as one visit sees it.
 pub(super) struct Visit {
@@ -70,7 +70,7 @@ impl Scheduler {
 
     fn observe(&self, key: TopicIdPartition) -> Option<Visit> {
         let replica = self.context.replicas.replica(key)?;
-        let facts = replica.tiered_facts().filter(|facts| facts.state.phase != TieredPhase::Restoring)?;
+        let facts = replica.tiered_facts().filter(|facts| facts.state.phase != BackupPhase::Restoring)?;
         let (segments, pending_bytes) = if facts.state.phase.is_tiered() {
             (facts.reader.segment_spans(), facts.reader.bytes_from(facts.state.tiered_end()))
         } else {
@@ -102,7 +102,7 @@ impl Scheduler {
         if let Some(objects) = self.queues.restores.admit(key, wanted, visit.now) {
             let context = Arc::clone(&self.context);
             self.start(async move {
-                Outcome::of(key, JobResult::Restored(restore::from_head(context, key, objects).await))
+                Outcome::of(key, JobResult::Restored(replica_source::from_head(context, key, objects).await))
             });
         }
     }

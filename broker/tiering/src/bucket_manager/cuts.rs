@@ -8,7 +8,9 @@
 use std::collections::BTreeMap;
 
 use odradek_metadata::{Image, TopicImage};
-use odradek_model::{Offset, Planted, SHARE_STATE_TOPIC, TieredPhase, Timestamp, TopicId, TopicIdPartition};
+use odradek_model::{
+    BackupPhase, BucketPhase, Offset, Planted, SHARE_STATE_TOPIC, Timestamp, TopicId, TopicIdPartition,
+};
 
 use crate::PlantedBug;
 
@@ -38,7 +40,7 @@ impl FlushStage {
     pub const COUNT: u32 = Self::Schemas as u32 + 1;
 
     /// The stage of a partition of this topic.
-    pub fn of(topic: &str, phase: TieredPhase) -> Self {
+    pub fn of(topic: &str, phase: BucketPhase) -> Self {
         match topic {
             SHARE_STATE_TOPIC => Self::ShareState,
             "_schemas" => Self::Schemas,
@@ -51,7 +53,7 @@ impl FlushStage {
     pub fn partitions(image: &Image) -> BTreeMap<Self, Vec<TopicIdPartition>> {
         let mut stages = BTreeMap::<Self, Vec<_>>::new();
         for topic in image.topics() {
-            for (key, state) in topic.tiered_partitions() {
+            for (key, state) in topic.bucket_states() {
                 stages.entry(Self::of(&topic.name, state.phase)).or_default().push(key);
             }
         }
@@ -65,8 +67,8 @@ impl FlushStage {
 /// Each partition counts by itself. A topic is reported as unprotected while an added partition has no backup yet, but the
 /// recovery point still holds for its other partitions.
 pub fn flushed_end(topic: &TopicImage, partition: i32) -> Option<Offset> {
-    let state = topic.tiered(partition)?;
-    let uploads = state.phase.is_switched_on() || state.phase == TieredPhase::Backup;
+    let state = topic.bucket_state(partition)?;
+    let uploads = state.phase.is_switched_on() || state.phase == BackupPhase::Uploading;
     (uploads && !topic.is_copy_disabled()).then(|| state.tiered_end())
 }
 
@@ -114,9 +116,9 @@ impl Cuts {
     /// Begins a cut. `image` must contain all metadata that was committed before `time_ms`.
     pub fn begin(&mut self, time_ms: Timestamp, image: &Image) {
         let ends = image.topics().map(|topic| {
-            let ends = (0..topic.partitions.len() as i32).map(|partition| match topic.tiered(partition) {
+            let ends = (0..topic.partitions.len() as i32).map(|partition| match topic.bucket_state(partition) {
                 // Such a partition has not accepted any record yet.
-                Some(state) if state.phase == TieredPhase::Restoring => state.tiered_end(),
+                Some(state) if state.phase == BackupPhase::Restoring => state.tiered_end(),
                 _ => UNKNOWN_END,
             });
             (topic.id, ends.collect())
@@ -154,7 +156,7 @@ mod tests {
     use bytes::Bytes;
     use odradek_metadata::Record;
     use odradek_metadata::records::{PartitionRecord, TieredPartitionRecord, TopicRecord, TopicSettingRecord};
-    use odradek_model::{LogStart, TieredState};
+    use odradek_model::{BucketState, LogStart, TieredPhase};
     use uuid::Uuid;
 
     use super::*;
@@ -177,8 +179,13 @@ mod tests {
             };
             records.push(record.into());
             if let Some(log_start) = end.map(LogStart) {
-                let state =
-                    TieredState { phase: TieredPhase::Backup, generation: 2, version: 0, log_start, objects: None };
+                let state = BucketState {
+                    phase: BucketPhase::Backup(BackupPhase::Uploading),
+                    generation: 2,
+                    version: 0,
+                    log_start,
+                    objects: None,
+                };
                 records.push(TieredPartitionRecord::new(TopicIdPartition { partition, ..KEY }, &state).into());
             }
         }
@@ -233,9 +240,9 @@ mod tests {
     #[test]
     fn positions_are_flushed_before_records_and_schemas_after_them() {
         let stages = ["__consumer_offsets", SHARE_STATE_TOPIC, "orders", "_schemas"]
-            .map(|topic| FlushStage::of(topic, TieredPhase::Backup));
+            .map(|topic| FlushStage::of(topic, BucketPhase::Backup(BackupPhase::Uploading)));
         assert!(stages.is_sorted_by(|earlier, later| earlier < later));
-        assert_eq!(FlushStage::of("connect-offsets", TieredPhase::Backup), FlushStage::Offsets);
-        assert_eq!(FlushStage::of("carbon-offsets", TieredPhase::Active), FlushStage::Records);
+        assert_eq!(FlushStage::of("connect-offsets", BucketPhase::Backup(BackupPhase::Uploading)), FlushStage::Offsets);
+        assert_eq!(FlushStage::of("carbon-offsets", BucketPhase::Tiered(TieredPhase::Active)), FlushStage::Records);
     }
 }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use odradek_metadata::Image;
 use odradek_model::{
-    LeaderEpoch, ObjectName, Planted, SnapshotName, TieredState, Timestamp, TopicId, TopicIdPartition,
+    BucketState, LeaderEpoch, ObjectName, Planted, SnapshotName, Timestamp, TopicId, TopicIdPartition,
 };
 
 use crate::PlantedBug;
@@ -20,13 +20,13 @@ pub struct Evidence {
     pub snapshot: SnapshotName,
     /// Whether the snapshot's cluster had a bucket conflict. Its metadata may then lack commits itself.
     pub has_conflict: bool,
-    pub(super) partitions: BTreeMap<TopicIdPartition, (Arc<TieredState>, LeaderEpoch)>,
+    pub(super) partitions: BTreeMap<TopicIdPartition, (Arc<BucketState>, LeaderEpoch)>,
     /// The time of each deletion, except for topics that are kept for a restore.
     pub(super) deleted_topics: BTreeMap<TopicId, Timestamp>,
 }
 
 /// Whether neither this state of a partition nor any later one needs the object.
-pub fn is_expired(state: &TieredState, name: &ObjectName) -> bool {
+pub fn is_expired(state: &BucketState, name: &ObjectName) -> bool {
     name.generation < state.generation || name.end <= state.log_start.0
 }
 
@@ -35,7 +35,7 @@ impl Evidence {
     pub fn new(image: &Image, snapshot: SnapshotName) -> Self {
         let mut partitions = BTreeMap::new();
         for topic in image.topics() {
-            for ((key, state), partition) in topic.tiered_partitions().zip(&topic.partitions) {
+            for ((key, state), partition) in topic.bucket_states().zip(&topic.partitions) {
                 partitions.insert(key, (Arc::clone(state), partition.leader_epoch));
             }
         }
@@ -46,7 +46,7 @@ impl Evidence {
     }
 
     /// The state of a partition in the snapshot.
-    pub fn state(&self, key: TopicIdPartition) -> Option<&TieredState> {
+    pub fn state(&self, key: TopicIdPartition) -> Option<&BucketState> {
         self.partitions.get(&key).map(|(state, _)| &**state)
     }
 

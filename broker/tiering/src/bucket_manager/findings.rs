@@ -63,7 +63,7 @@ impl Findings {
 
     /// Drops the findings that the current metadata has made obsolete, for example with a higher log start.
     pub fn drop_obsolete(&mut self, image: &Image) {
-        self.objects.retain(|(key, name), _| image.tiered(*key).is_some_and(|state| !is_expired(state, name)));
+        self.objects.retain(|(key, name), _| image.bucket_state(*key).is_some_and(|state| !is_expired(state, name)));
         self.unknown_topics.retain(|_, key| is_unknown(image, *key));
     }
 
@@ -107,5 +107,5 @@ fn is_unknown(image: &Image, key: TopicIdPartition) -> bool {
     // A restore copies the objects before it creates their topic.
     let is_copied =
         image.topic_restore().is_some_and(|restore| restore.id == key.topic && restore.stage == RestoreStage::Copying);
-    !is_copied && image.tiered(key).is_none() && !image.is_deleted_tiered_topic(key.topic)
+    !is_copied && image.bucket_state(key).is_none() && !image.is_deleted_tiered_topic(key.topic)
 }

@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use odradek_metadata::Image;
-use odradek_model::{LogStart, MonotonicTime, Offset, TieredState, TopicId, TopicIdPartition};
+use odradek_model::{BucketState, LogStart, MonotonicTime, Offset, TopicId, TopicIdPartition};
 
 use super::evidence::Evidence;
 use crate::keys::{SNAPSHOT_PREFIX, partition_prefix, topic_prefix};
@@ -40,7 +40,7 @@ struct DeletedPart {
 const FIRST_START: (u32, LogStart) = (1, LogStart(0));
 
 impl DeletedPart {
-    fn new(state: &TieredState) -> Self {
+    fn new(state: &BucketState) -> Self {
         Self {
             start: (state.generation, state.log_start),
             bytes_before: state.objects.map_or(0, |objects| objects.oldest.bytes_before),
@@ -54,7 +54,7 @@ impl DeletedPart {
 impl Rounds {
     /// Begins with a full round. Until then, the lag of deletions counts from this image.
     pub fn new(image: &Image) -> Self {
-        let states = image.topics().flat_map(|topic| topic.tiered_partitions());
+        let states = image.topics().flat_map(|topic| topic.bucket_states());
         Self { partitions: states.map(|(key, state)| (key, DeletedPart::new(state))).collect(), ..Self::default() }
     }
 
@@ -102,7 +102,7 @@ impl Rounds {
     /// that are newer than the last round.
     pub fn delete_lag_bytes(&self, image: &Image) -> u64 {
         let lags = self.partitions.iter().map(|(key, deleted)| {
-            let state = image.tiered(*key).filter(|state| state.generation == deleted.start.0);
+            let state = image.bucket_state(*key).filter(|state| state.generation == deleted.start.0);
             let expired = state.and_then(|state| state.objects?.oldest.bytes_before.checked_sub(deleted.bytes_before));
             expired.unwrap_or(deleted.remote_bytes)
         });

@@ -7,8 +7,8 @@ use odradek_metadata::records::{
 };
 use odradek_metadata::{Image, Record, bootstrap};
 use odradek_model::{
-    ClusterId, LogStart, MonotonicTime, ObjectEntry, ObjectName, Offset, SnapshotName, TieredObjects, TieredPhase,
-    TieredState, TopicId, TopicIdPartition,
+    BucketPhase, BucketState, ClusterId, LogStart, MonotonicTime, ObjectEntry, ObjectName, Offset, SnapshotName,
+    TieredObjects, TieredPhase, TopicId, TopicIdPartition,
 };
 use odradek_records::{BatchBuilder, BatchOptions};
 use uuid::Uuid;
@@ -41,8 +41,13 @@ fn image(log_start: Offset) -> Image {
     };
     let objects =
         Some(TieredObjects { head: entry(40), oldest: entry(log_start / 10 * 10), ..TieredObjects::default() });
-    let state =
-        TieredState { phase: TieredPhase::Active, generation: 2, version: 1, log_start: LogStart(log_start), objects };
+    let state = BucketState {
+        phase: BucketPhase::Tiered(TieredPhase::Active),
+        generation: 2,
+        version: 1,
+        log_start: LogStart(log_start),
+        objects,
+    };
     let id = |byte: u8| Bytes::from(vec![byte; 16]);
     let records: [Record; 4] = [
         TopicRecord { id: id(1), name: "t".into(), ..TopicRecord::default() }.into(),

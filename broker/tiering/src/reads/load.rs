@@ -5,7 +5,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use odradek_model::{
-    Account, ObjectEntry, Offset, PARTITION_EPOCH_JUMP, TieredObjects, TieredState, Timestamp, TopicIdPartition,
+    Account, BucketState, ObjectEntry, Offset, PARTITION_EPOCH_JUMP, TieredObjects, Timestamp, TopicIdPartition,
 };
 
 use crate::blocks::Blocks;
@@ -30,7 +30,7 @@ pub struct Query {
     /// The partition.
     pub key: TopicIdPartition,
     /// The partition's state, which must have objects.
-    pub state: Arc<TieredState>,
+    pub state: Arc<BucketState>,
     /// The offsets that the reader is interested in. They end at or below the tiered end.
     pub offsets: Range<Offset>,
     /// What the reader is looking for.
@@ -61,7 +61,7 @@ impl Query {
         // Like an adopted head, the object gets an id of its own in the cache, since it overlaps other objects.
         let (max_timestamp, is_adopted) = (entry.max_timestamp, true);
         let objects = TieredObjects { head: entry, oldest: entry, max_timestamp, is_adopted, ..*self.objects() };
-        let state = Arc::new(TieredState { objects: Some(objects), ..*self.state });
+        let state = Arc::new(BucketState { objects: Some(objects), ..*self.state });
         Self { state, offsets: self.offsets.start..self.offsets.end.min(entry.name.end), ..self.clone() }
     }
 }

@@ -6,7 +6,9 @@ use std::ops::Range;
 
 use bytes::Bytes;
 use odradek_metadata::BrokerSettings;
-use odradek_model::{LogStart, ObjectEntry, ObjectName, TieredObjects, TieredPhase, TieredState, TopicIdPartition};
+use odradek_model::{
+    BucketPhase, BucketState, LogStart, ObjectEntry, ObjectName, TieredObjects, TieredPhase, TopicIdPartition,
+};
 
 use super::*;
 use crate::merge::{MergeInput, merge_objects};
@@ -61,8 +63,13 @@ impl World {
     fn query(&self, account: &Account, partition: i32, offset: Offset) -> Query {
         let (head, oldest) = (self.objects[self.head].0, self.objects[0].0);
         let objects = Some(TieredObjects { head, oldest, end_epoch: 0, max_timestamp: 200, is_adopted: false });
-        let state =
-            TieredState { phase: TieredPhase::Active, generation: 1, version: 0, log_start: LogStart(0), objects };
+        let state = BucketState {
+            phase: BucketPhase::Tiered(TieredPhase::Active),
+            generation: 1,
+            version: 0,
+            log_start: LogStart(0),
+            objects,
+        };
         let (key, offsets) = (TopicIdPartition { partition, ..KEY }, offset..head.name.end);
         Query { key, state: Arc::new(state), offsets, goal: Goal::Records, max_bytes: 0, account: account.clone() }
     }

@@ -12,7 +12,7 @@
 //!   head is committed only if it reaches the end of the compacted range.
 
 use odradek_log::LeaderEpochs;
-use odradek_model::{LeaderEpoch, LogStart, Offset, TieredPhase, TieredState};
+use odradek_model::{BackupPhase, BucketState, LeaderEpoch, LogStart, Offset};
 
 use super::{
     ChainPosition, LeaderFacts, LeaderSteps, MissingReason, MissingRecords, TieredLeader, UploadKind, UploadPlan,
@@ -42,8 +42,8 @@ pub(super) struct Backup {
 
 /// Whether `state` is a backup that may contain other records than the leader's log, for example after an unclean election.
 /// The state's log start must have been raised to the local start, since the log knows no epochs below that.
-pub fn backup_diverges(state: &TieredState, leader_epoch: LeaderEpoch, log_end: Offset, epochs: &LeaderEpochs) -> bool {
-    let Some(objects) = state.objects.filter(|_| state.phase == TieredPhase::Backup) else { return false };
+pub fn backup_diverges(state: &BucketState, leader_epoch: LeaderEpoch, log_end: Offset, epochs: &LeaderEpochs) -> bool {
+    let Some(objects) = state.objects.filter(|_| state.phase == BackupPhase::Uploading) else { return false };
     let head = objects.head.name;
     let has_same_epoch = objects.end_epoch >= 0 && epochs.epoch_at(head.end - 1) == Some(objects.end_epoch);
     log_end < head.end || (head.leader_epoch != leader_epoch && !has_same_epoch)
@@ -61,7 +61,7 @@ impl TieredLeader {
         facts: &LeaderFacts<'_>,
         bytes_from: &dyn Fn(Offset) -> u64,
         steps: &mut LeaderSteps,
-    ) -> Option<TieredState> {
+    ) -> Option<BucketState> {
         let committed = facts.state;
         let first_log_end = *self.backup.first_log_end.get_or_insert(facts.log_end);
         if facts.rules.has_conflict || facts.settings.tiering.is_copy_disabled {
@@ -76,7 +76,7 @@ impl TieredLeader {
             && !self.planted.has(PlantedBug::DivergedBackupContinued);
         if diverges && facts.log_end <= state.log_start.0 {
             let generation = state.generation.saturating_add(1);
-            return Some(TieredState { generation, version: state.version + 1, objects: None, ..state });
+            return Some(BucketState { generation, version: state.version + 1, objects: None, ..state });
         }
         let is_broken =
             diverges || (state.objects.is_some() && self.backup.unreadable_generation == Some(state.generation));
@@ -106,7 +106,7 @@ impl TieredLeader {
         is_broken: bool,
         bytes_from: &dyn Fn(Offset) -> u64,
     ) -> ChainPosition {
-        let TieredState { generation, log_start, objects, .. } = *facts.state;
+        let BucketState { generation, log_start, objects, .. } = *facts.state;
         self.uncommitted.follow(facts.state);
         // Every visit checks this, so it also covers a removal during the build of an object.
         let may_lack_tombstone = facts.removal_offset > facts.state.tiered_end()

@@ -8,7 +8,9 @@
 use std::ops::Range;
 
 use odradek_metadata::PartitionImage;
-use odradek_model::{BrokerId, LogStart, MonotonicTime, Offset, TieredPhase, TieredState};
+use odradek_model::BucketPhase::{Disabled, Tiered};
+use odradek_model::TieredPhase::{Active, Backfilling, Starting};
+use odradek_model::{BrokerId, BucketPhase, BucketState, LogStart, MonotonicTime, Offset};
 
 use super::{LeaderFacts, LeaderSteps, ReplicaAnswer, TieredLeader};
 use crate::PlantedBug;
@@ -23,7 +25,7 @@ pub struct Survey {
     /// An answer counts only from a replica that has applied this generation, since it deletes no further local records then.
     pub generation: u32,
     /// The phase that the survey is to end.
-    phase: TieredPhase,
+    phase: BucketPhase,
     /// The leader's local start, but at least the log start.
     start: Offset,
     /// Whether the leader has waited long enough for replicas that are absent or out of sync.
@@ -35,7 +37,7 @@ impl Survey {
     /// cancellation removes it at once. A replica that is out of sync and being removed need not copy anything, so that moving
     /// the partition away from a lost broker ends the switch.
     pub fn includes(&self, partition: &PartitionImage, broker: BrokerId) -> bool {
-        if self.phase == TieredPhase::Backfilling {
+        if self.phase == Backfilling {
             partition.isr.contains(&broker) || !partition.removing.contains(&broker)
         } else {
             !partition.adding.contains(&broker)
@@ -45,7 +47,7 @@ impl Survey {
     /// The log start for the next phase, or else a replica for which the switch has to wait.
     fn judge(&self, answers: &[ReplicaAnswer]) -> Result<Offset, BrokerId> {
         let in_sync = |answer: &ReplicaAnswer| answer.offsets.clone().filter(|_| answer.is_electable);
-        if self.phase == TieredPhase::Backfilling {
+        if self.phase == Backfilling {
             // A replica that is still catching up may be about to skip to the local start that its leader had earlier.
             let is_short = |answer: &&ReplicaAnswer| in_sync(answer).is_none_or(|offsets| offsets.start > self.start);
             return answers.iter().find(is_short).map_or(Ok(self.start), |short| Err(short.broker));
@@ -63,7 +65,7 @@ impl Survey {
 /// What a leader knows about the phase that it is about to end.
 #[derive(Debug)]
 pub(super) struct Switch {
-    step: (u32, TieredPhase),
+    step: (u32, BucketPhase),
     since: MonotonicTime,
     verdict: Option<Result<Offset, BrokerId>>,
 }
@@ -79,32 +81,30 @@ impl TieredLeader {
     }
 
     /// The state that completes a switch on, or the next step of a switch off. `None` while the leader has to wait.
-    pub(super) fn visit_switch(&mut self, facts: &LeaderFacts<'_>, steps: &mut LeaderSteps) -> Option<TieredState> {
+    pub(super) fn visit_switch(&mut self, facts: &LeaderFacts<'_>, steps: &mut LeaderSteps) -> Option<BucketState> {
         let state = facts.state;
         let own_start = state.log_start.0.max(facts.local_start.0);
         let (phase, start) = match state.phase {
-            TieredPhase::Starting => (TieredPhase::Active, own_start),
-            TieredPhase::Backfilling if self.planted.has(PlantedBug::DisabledBeforeBackfill) => {
-                (TieredPhase::Disabled, 0)
-            }
+            Tiered(Starting) => (Tiered(Active), own_start),
+            Tiered(Backfilling) if self.planted.has(PlantedBug::DisabledBeforeBackfill) => (Disabled, 0),
             // Only a complete leader may ask, since a replica that is added after the question copies this log.
-            TieredPhase::Backfilling if facts.intact_start > state.log_start.0 => {
+            Tiered(Backfilling) if facts.intact_start > state.log_start.0 => {
                 // Nothing announces that the checkpoints are written.
                 steps.visit_by(Some(facts.now_ms.saturating_add(facts.rules.pause_ms)));
                 return None;
             }
-            TieredPhase::Backfilling => (TieredPhase::Disabled, self.survey(own_start, facts, steps)?),
+            Tiered(Backfilling) => (Disabled, self.survey(own_start, facts, steps)?),
             _ if own_start == state.log_start.0 || self.planted.has(PlantedBug::SwitchIgnoresFollowers) => {
-                (TieredPhase::Backfilling, own_start)
+                (Tiered(Backfilling), own_start)
             }
-            _ => (TieredPhase::Backfilling, self.survey(own_start, facts, steps)?),
+            _ => (Tiered(Backfilling), self.survey(own_start, facts, steps)?),
         };
-        Some(TieredState { phase, version: state.version + 1, ..state.starting_at(LogStart(start)) })
+        Some(BucketState { phase, version: state.version + 1, ..state.starting_at(LogStart(start)) })
     }
 
     /// The result of this phase's survey. Asks for the survey until it has one.
     fn survey(&mut self, start: Offset, facts: &LeaderFacts<'_>, steps: &mut LeaderSteps) -> Option<Offset> {
-        let TieredState { generation, phase, .. } = *facts.state;
+        let BucketState { generation, phase, .. } = *facts.state;
         self.switch.take_if(|switch| switch.step != (generation, phase));
         let begin = || Box::new(Switch { step: (generation, phase), since: facts.now, verdict: None });
         let switch = self.switch.get_or_insert_with(begin);
@@ -113,18 +113,19 @@ impl TieredLeader {
         }
         let has_waited = facts.now.millis_since(switch.since) >= facts.rules.gap_delay_ms.min(MAX_WAIT_MS);
         steps.survey = Some(Survey { generation, phase, start, has_waited });
-        steps.switch_waits_for =
-            switch.verdict.and_then(Result::err).filter(|_| has_waited && phase == TieredPhase::Backfilling);
+        steps.switch_waits_for = switch.verdict.and_then(Result::err).filter(|_| has_waited && phase == Backfilling);
         None
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use odradek_model::TieredPhase::Stopping;
+
     use super::*;
 
     /// The leader begins at offset 50.
-    fn judge(phase: TieredPhase, has_waited: bool, answers: &[(bool, Option<Range<Offset>>)]) -> Result<Offset, i32> {
+    fn judge(phase: BucketPhase, has_waited: bool, answers: &[(bool, Option<Range<Offset>>)]) -> Result<Offset, i32> {
         let answers: Vec<_> = (1..)
             .zip(answers.iter().cloned())
             .map(|(id, (is_electable, offsets))| ReplicaAnswer { broker: BrokerId(id), is_electable, offsets })
@@ -135,19 +136,19 @@ mod tests {
     #[test]
     fn the_log_start_is_the_lowest_of_the_in_sync_replicas_and_waits_for_the_others_for_a_while() {
         let answers = [(true, Some(70..90)), (true, Some(20..90)), (false, Some(0..10)), (false, Some(20..90))];
-        assert_eq!(judge(TieredPhase::Stopping, false, &answers), Ok(20));
+        assert_eq!(judge(Tiered(Stopping), false, &answers), Ok(20));
         for late in [(true, None), (false, Some(0..60))] {
             let answers = [(true, Some(70..90)), late];
-            assert_eq!(judge(TieredPhase::Stopping, false, &answers), Err(2));
-            assert_eq!(judge(TieredPhase::Stopping, true, &answers), Ok(50));
+            assert_eq!(judge(Tiered(Stopping), false, &answers), Err(2));
+            assert_eq!(judge(Tiered(Stopping), true, &answers), Ok(50));
         }
     }
 
     #[test]
     fn a_backfill_waits_for_every_replica_without_a_timeout() {
-        assert_eq!(judge(TieredPhase::Backfilling, false, &[(true, Some(50..90)), (true, Some(0..90))]), Ok(50));
+        assert_eq!(judge(Tiered(Backfilling), false, &[(true, Some(50..90)), (true, Some(0..90))]), Ok(50));
         for short in [(true, Some(51..90)), (true, None), (false, Some(0..0))] {
-            assert_eq!(judge(TieredPhase::Backfilling, true, &[(true, Some(50..90)), short]), Err(2));
+            assert_eq!(judge(Tiered(Backfilling), true, &[(true, Some(50..90)), short]), Err(2));
         }
     }
 }

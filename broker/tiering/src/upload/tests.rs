@@ -3,7 +3,7 @@
 
 mod backup;
 
-use odradek_model::LogStart;
+use odradek_model::{BucketPhase, LogStart, TieredPhase};
 
 use super::*;
 
@@ -11,7 +11,7 @@ const EPOCH: LeaderEpoch = 4;
 
 struct Fixture {
     leader: TieredLeader,
-    state: TieredState,
+    state: BucketState,
     settings: TopicSettings,
     rules: UploadRules,
     /// The base offsets of the segments, followed by the log end.
@@ -30,8 +30,8 @@ impl Fixture {
     fn new(bounds: &[Offset]) -> Self {
         Self {
             leader: TieredLeader::new(EPOCH),
-            state: TieredState {
-                phase: TieredPhase::Active,
+            state: BucketState {
+                phase: BucketPhase::Tiered(TieredPhase::Active),
                 generation: 1,
                 version: 0,
                 log_start: LogStart(0),
@@ -124,7 +124,7 @@ impl Fixture {
     }
 
     /// Lets the back-off pass, and returns the state that the leader proposes.
-    fn proposed(&mut self) -> Option<TieredState> {
+    fn proposed(&mut self) -> Option<BucketState> {
         self.now_ms += PROPOSAL_BACK_OFF_MS;
         match self.visit().proposal? {
             TieredChange::Commit(state) => Some(state),
@@ -145,8 +145,9 @@ impl Fixture {
 
 #[test]
 fn a_switch_settles_at_the_local_start_even_during_a_conflict() {
-    use TieredPhase::{Active, Backfilling, Disabled, Starting, Stopping};
-    for phases in [&[Starting, Active][..], &[Stopping, Backfilling, Disabled]] {
+    use BucketPhase::{Disabled, Tiered};
+    use TieredPhase::{Active, Backfilling, Starting, Stopping};
+    for phases in [&[Tiered(Starting), Tiered(Active)][..], &[Tiered(Stopping), Tiered(Backfilling), Disabled]] {
         let mut fixture = Fixture::new(&[40, 500]);
         (fixture.state.phase, fixture.rules.has_conflict) = (phases[0], true);
         for phase in &phases[1..] {

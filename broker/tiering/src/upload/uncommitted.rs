@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 //! The objects that a leader has built but not committed, and the state that would commit them.
 
-use odradek_model::{LeaderEpoch, LogStart, ObjectEntry, ObjectName, Offset, TieredObjects, TieredState, Timestamp};
+use odradek_model::{BucketState, LeaderEpoch, LogStart, ObjectEntry, ObjectName, Offset, TieredObjects, Timestamp};
 
 use super::ChainPosition;
 use crate::retention::{Retention, retention_timestamp};
@@ -66,7 +66,7 @@ impl Uncommitted {
     }
 
     /// Removes the objects that `state` has committed or deleted, and all others unless they can still be committed.
-    pub(super) fn follow(&mut self, state: &TieredState) {
+    pub(super) fn follow(&mut self, state: &BucketState) {
         let head = state.objects.map(|objects| objects.head.name);
         let is_done = |name: ObjectName| Some(name) == head || name.end <= state.log_start.0;
         if let Some(last_done) = self.0.iter().rposition(|upload| is_done(upload.entry.name)) {
@@ -87,25 +87,25 @@ impl Uncommitted {
     /// if that changes nothing.
     pub(super) fn next_state(
         &self,
-        state: &TieredState,
+        state: &BucketState,
         retention: &Retention,
         removal_offset: Offset,
-    ) -> Option<TieredState> {
+    ) -> Option<BucketState> {
         // A head below the removal offset could be continued by a log whose compaction has kept other records.
         self.state_with_head(state, retention, |upload| upload.entry.name.end >= removal_offset.max(state.tiered_end()))
     }
 
     /// Like [`Self::next_state`], for a backup.
-    pub(super) fn next_backup_state(&self, state: &TieredState, retention: &Retention) -> Option<TieredState> {
+    pub(super) fn next_backup_state(&self, state: &BucketState, retention: &Retention) -> Option<BucketState> {
         self.state_with_head(state, retention, |upload| upload.can_end_backup)
     }
 
     fn state_with_head(
         &self,
-        state: &TieredState,
+        state: &BucketState,
         retention: &Retention,
         can_be_head: impl Fn(&Upload) -> bool,
-    ) -> Option<TieredState> {
+    ) -> Option<BucketState> {
         let mut next = state.starting_at(LogStart(retention.start()));
         let start = next.log_start.0;
         // If the entry at the new start is unknown, the old one stays until the list has been read.
@@ -129,6 +129,6 @@ impl Uncommitted {
                 is_adopted: false,
             });
         }
-        (next != *state).then_some(TieredState { version: state.version + 1, ..next })
+        (next != *state).then_some(BucketState { version: state.version + 1, ..next })
     }
 }

@@ -16,8 +16,8 @@ use odradek_metadata::{
     TopicRestore, TypedCommand, decide, typed_reply,
 };
 use odradek_model::{
-    LogStart, PURGE_TOPIC, RESTORE_TOPIC, SnapshotName, TRANSACTIONS_TOPIC, TieredObjects, TieredPhase, TieredState,
-    TopicId, TopicIdPartition, TopicName,
+    BackupPhase, BucketPhase, BucketState, LogStart, PURGE_TOPIC, RESTORE_TOPIC, SnapshotName, TRANSACTIONS_TOPIC,
+    TieredObjects, TopicId, TopicIdPartition, TopicName,
 };
 use uuid::Uuid;
 
@@ -38,8 +38,13 @@ pub(super) fn backup_records(topic: TopicId) -> Vec<Record> {
     let mut objects = TieredObjects::default();
     (objects.head.name.generation, objects.head.name.end) = (2, 10);
     let backup = |topic, partition, objects| {
-        let state =
-            TieredState { phase: TieredPhase::Backup, generation: 2, version: 1, log_start: LogStart(5), objects };
+        let state = BucketState {
+            phase: BucketPhase::Backup(BackupPhase::Uploading),
+            generation: 2,
+            version: 1,
+            log_start: LogStart(5),
+            objects,
+        };
         Record::from(TieredPartitionRecord::new(TopicIdPartition { topic, partition }, &state))
     };
     let id = || Bytes::copy_from_slice(KEPT_ID.0.as_bytes());

@@ -3,9 +3,10 @@
 
 mod backups;
 
-use odradek_model::TieredPhase::{Active, Backfilling, Disabled, Starting, Stopping};
+use odradek_model::BucketPhase::{Disabled, Tiered};
+use odradek_model::TieredPhase::{Active, Backfilling, Starting, Stopping};
 use odradek_model::{
-    LogStart, ObjectEntry, ObjectName, SnapshotName, TIERED_STORAGE_ENABLE, TieredObjects, TieredState,
+    BucketState, LogStart, ObjectEntry, ObjectName, SnapshotName, TIERED_STORAGE_ENABLE, TieredObjects,
 };
 
 use super::*;
@@ -29,12 +30,12 @@ fn with_object() -> Cluster {
 }
 
 impl Cluster {
-    fn tiered(&self) -> TieredState {
-        **self.image.tiered(self.key("t", 0)).expect("has a state")
+    fn tiered(&self) -> BucketState {
+        **self.image.bucket_state(self.key("t", 0)).expect("has a state")
     }
 
     /// The current state with one more object.
-    fn uploaded_to(&self, end: Offset) -> TieredState {
+    fn uploaded_to(&self, end: Offset) -> BucketState {
         let old = self.tiered();
         let name = ObjectName {
             generation: old.generation,
@@ -46,7 +47,7 @@ impl Cluster {
         };
         let head = ObjectEntry { name, ..ObjectEntry::default() };
         let oldest = old.objects.map_or(head, |objects| objects.oldest);
-        TieredState { objects: Some(TieredObjects { head, oldest, ..TieredObjects::default() }), ..old }
+        BucketState { objects: Some(TieredObjects { head, oldest, ..TieredObjects::default() }), ..old }
     }
 
     fn tiered_command(&self, change: TieredChange) -> AlterTiered {
@@ -56,11 +57,11 @@ impl Cluster {
         AlterTiered { broker_id, broker_epoch: self.epoch(broker_id.0), proposals: vec![proposal] }
     }
 
-    fn commit_command(&self, state: &TieredState) -> AlterTiered {
-        self.tiered_command(TieredChange::Commit(TieredState { version: state.version + 1, ..*state }))
+    fn commit_command(&self, state: &BucketState) -> AlterTiered {
+        self.tiered_command(TieredChange::Commit(BucketState { version: state.version + 1, ..*state }))
     }
 
-    fn commit(&mut self, state: &TieredState) -> bool {
+    fn commit(&mut self, state: &BucketState) -> bool {
         self.takes_effect(self.commit_command(state))
     }
 
@@ -111,15 +112,15 @@ fn each_switch_skips_a_generation_and_keeps_the_log_start() {
     let mut cluster = with_store();
     cluster.topic("t", &[&[1]], &[]);
     let states = |cluster: &Cluster| -> Vec<_> {
-        let states = cluster.image.topic("t").expect("exists").tiered_partitions();
+        let states = cluster.image.topic("t").expect("exists").bucket_states();
         states.map(|(_, state)| (state.phase, state.generation, state.tiered_end())).collect()
     };
     cluster.alter("t", ENABLE, Some("true")).expect("switched on");
     cluster.alter("t", ENABLE, Some("TRUE")).expect("still on");
     cluster.grow_to(2);
-    assert_eq!(states(&cluster), [(Starting, 2, 0), (Active, 1, 0)]);
-    assert!(!cluster.commit(&TieredState { phase: Active, ..cluster.uploaded_to(10) }));
-    assert!(cluster.commit(&TieredState { phase: Active, log_start: LogStart(5), ..cluster.tiered() }));
+    assert_eq!(states(&cluster), [(Tiered(Starting), 2, 0), (Tiered(Active), 1, 0)]);
+    assert!(!cluster.commit(&BucketState { phase: Tiered(Active), ..cluster.uploaded_to(10) }));
+    assert!(cluster.commit(&BucketState { phase: Tiered(Active), log_start: LogStart(5), ..cluster.tiered() }));
     assert!(cluster.commit(&cluster.uploaded_to(10)));
 
     assert!(cluster.alter("t", ENABLE, Some("false")).is_err() && cluster.alter("t", ENABLE, None).is_err());
@@ -128,16 +129,16 @@ fn each_switch_skips_a_generation_and_keeps_the_log_start() {
     cluster.alter("t", ENABLE, None).expect("switched off");
     assert!(!cluster.takes_effect(late));
     cluster.grow_to(3);
-    assert_eq!(states(&cluster), [(Stopping, 4, 5), (Stopping, 3, 0)]);
-    assert!(!cluster.commit(&TieredState { phase: Active, ..cluster.tiered() }));
-    assert!(!cluster.commit(&TieredState { phase: Disabled, ..cluster.tiered() }));
-    assert!(cluster.commit(&TieredState { phase: Backfilling, log_start: LogStart(8), ..cluster.tiered() }));
+    assert_eq!(states(&cluster), [(Tiered(Stopping), 4, 5), (Tiered(Stopping), 3, 0)]);
+    assert!(!cluster.commit(&BucketState { phase: Tiered(Active), ..cluster.tiered() }));
+    assert!(!cluster.commit(&BucketState { phase: Disabled, ..cluster.tiered() }));
+    assert!(cluster.commit(&BucketState { phase: Tiered(Backfilling), log_start: LogStart(8), ..cluster.tiered() }));
     cluster.alter("t", ENABLE, Some("true")).expect("switched on");
-    assert_eq!(states(&cluster), [(Backfilling, 4, 8), (Stopping, 3, 0), (Starting, 2, 0)]);
-    assert!(cluster.commit(&TieredState { phase: Disabled, ..cluster.tiered() }));
-    assert_eq!(states(&cluster), [(Starting, 6, 8), (Stopping, 3, 0), (Starting, 2, 0)]);
+    assert_eq!(states(&cluster), [(Tiered(Backfilling), 4, 8), (Tiered(Stopping), 3, 0), (Tiered(Starting), 2, 0)]);
+    assert!(cluster.commit(&BucketState { phase: Disabled, ..cluster.tiered() }));
+    assert_eq!(states(&cluster), [(Tiered(Starting), 6, 8), (Tiered(Stopping), 3, 0), (Tiered(Starting), 2, 0)]);
     cluster.alter("t", ENABLE, None).expect("switched off");
-    assert_eq!(states(&cluster), [(Disabled, 8, 8), (Stopping, 3, 0), (Disabled, 4, 0)]);
+    assert_eq!(states(&cluster), [(Disabled, 8, 8), (Tiered(Stopping), 3, 0), (Disabled, 4, 0)]);
 }
 
 #[test]
@@ -146,9 +147,9 @@ fn a_reassignment_removes_no_replica_before_a_switch_off_is_complete() {
     cluster.alter("t", "remote.log.delete.on.disable", Some("true")).expect("altered");
     cluster.alter("t", ENABLE, None).expect("switched off");
     cluster.reassign("t", Some(&[1, 2])).expect("accepted");
-    for phase in [Backfilling, Disabled] {
+    for phase in [Tiered(Backfilling), Disabled] {
         assert_eq!(cluster.partition("t", 0).replicas.len(), 3);
-        assert!(cluster.commit(&TieredState { phase, ..cluster.tiered() }));
+        assert!(cluster.commit(&BucketState { phase, ..cluster.tiered() }));
     }
     assert_eq!(cluster.partition("t", 0).replicas.len(), 2);
 }
@@ -166,7 +167,7 @@ fn a_commit_changes_only_the_state_of_its_partition() {
     let after = &cluster.image;
     assert!(after.topics_changed_since(&before).contains(&key.topic));
     assert_eq!((after.size(), after.partition(key)), (before.size(), before.partition(key)));
-    assert!(Arc::ptr_eq(after.tiered(other).unwrap(), before.tiered(other).unwrap()));
+    assert!(Arc::ptr_eq(after.bucket_state(other).unwrap(), before.bucket_state(other).unwrap()));
 }
 
 #[test]
@@ -196,17 +197,17 @@ fn a_commit_cannot_give_up_records_above_its_log_start() {
     let (old, next) = (cluster.tiered(), cluster.uploaded_to(20));
     let objects = next.objects.unwrap();
     let name = objects.head.name;
-    let with_head = |name: ObjectName| TieredState {
+    let with_head = |name: ObjectName| BucketState {
         generation: name.generation,
         objects: Some(TieredObjects { head: ObjectEntry { name, ..objects.head }, ..objects }),
         ..next
     };
     for invalid in [
-        TieredState { log_start: LogStart(2), ..next },
-        TieredState { objects: None, ..old },
-        TieredState { version: old.version + 1, ..next },
-        TieredState { generation: 2, ..old.starting_at(LogStart(10)) },
-        TieredState { phase: Disabled, ..old.starting_at(LogStart(10)) },
+        BucketState { log_start: LogStart(2), ..next },
+        BucketState { objects: None, ..old },
+        BucketState { version: old.version + 1, ..next },
+        BucketState { generation: 2, ..old.starting_at(LogStart(10)) },
+        BucketState { phase: Disabled, ..old.starting_at(LogStart(10)) },
         with_head(ObjectName { base: 9, ..name }),
         with_head(ObjectName { base: 0, previous: 0, ..name }),
         with_head(ObjectName { previous: 77, ..name }),

@@ -5,7 +5,7 @@ use std::convert::Infallible;
 use std::time::Duration;
 
 use odradek_metadata::{AlterBackup, DownloadedPartition, Image, MAX_DOWNLOADED_PARTITIONS};
-use odradek_model::{BrokerEpoch, BrokerId, LeaderEpoch, OFFSETS_TOPIC, TieredPhase, TopicId, TopicIdPartition};
+use odradek_model::{BackupPhase, BrokerEpoch, BrokerId, LeaderEpoch, OFFSETS_TOPIC, TopicId, TopicIdPartition};
 use odradek_tiering::PlantedBug;
 use odradek_wire::private::BackupStepRequest;
 use tokio::time::Instant;
@@ -67,13 +67,13 @@ pub(super) async fn commit_downloads(
     let (parts, image) = (&manager.parts, manager.parts.metadata.image());
     let (mut requests, mut done, mut remaining) = (Requests::new(), 0, 0);
     for topic in image.topics().filter(|topic| only.is_none_or(|id| id == topic.id)) {
-        for ((key, state), partition) in topic.tiered_partitions().zip(&topic.partitions) {
-            if state.phase == TieredPhase::Restoring {
+        for ((key, state), partition) in topic.bucket_states().zip(&topic.partitions) {
+            if state.phase == BackupPhase::Restoring {
                 remaining += 1;
                 for broker in &partition.replicas {
                     requests.entry(*broker).or_default().push((key, partition.leader_epoch));
                 }
-            } else if state.phase == TieredPhase::Backup && state.objects.is_some() {
+            } else if state.phase == BackupPhase::Uploading && state.objects.is_some() {
                 done += 1;
             }
         }
@@ -108,7 +108,7 @@ async fn lower_offsets(manager: &BucketManager) -> bool {
     loop {
         let image = parts.metadata.image();
         let Some(topic) = image.topic(OFFSETS_TOPIC) else { return true };
-        if topic.tiered_partitions().any(|(_, state)| state.phase == TieredPhase::Restoring) {
+        if topic.bucket_states().any(|(_, state)| state.phase == BackupPhase::Restoring) {
             return false;
         }
         let (mut requests, mut remaining) = (Requests::new(), Vec::new());
@@ -156,7 +156,7 @@ fn is_up(image: &Image, id: BrokerId) -> bool {
 
 fn backed_up_offsets_partitions(image: &Image) -> Vec<TopicIdPartition> {
     let Some(topic) = image.topic(OFFSETS_TOPIC) else { return Vec::new() };
-    topic.tiered_partitions().filter(|(_, state)| state.phase == TieredPhase::Backup).map(|(key, _)| key).collect()
+    topic.bucket_states().filter(|(_, state)| state.phase == BackupPhase::Uploading).map(|(key, _)| key).collect()
 }
 
 /// Asks the brokers in parallel. A broker that does not respond has completed nothing, and is asked again in the next round.

@@ -9,7 +9,9 @@ use odradek_metadata::{
     AlterSettings, BrokerSettingsScope, ControllerCommand, ControllerReply, ControllerSettings, DeleteTopics, Record,
     ResourceChanges, SettingOperation, SettingsResource, TopicReference, begin_restore, decide,
 };
-use odradek_model::{BrokerId, LeaderEpoch, OFFSETS_TOPIC, RESTORE_TOPIC, TieredPhase, TopicIdPartition};
+use odradek_model::{
+    BackupPhase, BrokerId, BucketPhase, LeaderEpoch, OFFSETS_TOPIC, RESTORE_TOPIC, TieredPhase, TopicIdPartition,
+};
 use odradek_objects::StoreErrorKind;
 use odradek_peers::controller::{CommittedReply, ControllerInbox, ControllerStatus, NodeEvent, channel};
 use odradek_wire::private::{BackupStepRequest, BackupStepResponse};
@@ -65,7 +67,7 @@ impl Test {
     }
 
     /// The source itself, which has deleted its topic, and restores it as `again`.
-    fn topic(phase: TieredPhase, option: &str) -> Self {
+    fn topic(phase: BucketPhase, option: &str) -> Self {
         let source = Source::new("t", phase);
         let image = source.image.clone();
         let mut test = Self::new(source, image, None);
@@ -173,7 +175,7 @@ impl Test {
 #[tokio::test(start_paused = true)]
 async fn a_restore_survives_a_crash_after_each_command_and_needs_the_source_only_for_copying() {
     for seconds in 1..12 {
-        let mut test = Test::cluster(Source::new("t", TieredPhase::Backup), |_| {});
+        let mut test = Test::cluster(Source::new("t", BucketPhase::Backup(BackupPhase::Uploading)), |_| {});
         let before = test.objects_below("old/");
         test.run_for(seconds).await;
         assert_eq!(test.objects_below("old/"), before);
@@ -183,8 +185,11 @@ async fn a_restore_survives_a_crash_after_each_command_and_needs_the_source_only
             }
         }
         test.expect(RestoreStage::Done, "").await;
-        let state = test.image.tiered(test.source.key).unwrap();
-        assert_eq!((state.phase, state.objects), (TieredPhase::Backup, test.source.state().objects));
+        let state = test.image.bucket_state(test.source.key).unwrap();
+        assert_eq!(
+            (state.phase, state.objects),
+            (BucketPhase::Backup(BackupPhase::Uploading), test.source.state().objects)
+        );
         assert!(test.image.has_skipped_producer_id(test.source.image.next_producer_id()));
         let own = test.source.verify("new").await.unwrap();
         assert_eq!((own.objects, own.loss_count, own.snapshot.recovery_point_ms), (8, 0, Some(RECOVERY_POINT_MS)));
@@ -193,10 +198,10 @@ async fn a_restore_survives_a_crash_after_each_command_and_needs_the_source_only
 
 #[tokio::test(start_paused = true)]
 async fn a_restore_ends_only_after_all_downloads_the_lowering_of_offsets_and_their_upload() {
-    let mut test = Test::cluster(Source::new(OFFSETS_TOPIC, TieredPhase::Backup), |_| {});
+    let mut test = Test::cluster(Source::new(OFFSETS_TOPIC, BucketPhase::Backup(BackupPhase::Uploading)), |_| {});
     test.brokers.results.lock().insert((BrokerId(1), BackupStepRequest::DOWNLOADED), -1);
     test.expect(RestoreStage::Downloading, "broker 1: scripted").await;
-    assert_eq!(test.image.tiered(test.source.key).unwrap().phase, TieredPhase::Restoring);
+    assert_eq!(test.image.bucket_state(test.source.key).unwrap().phase, BucketPhase::Backup(BackupPhase::Restoring));
     for (kind, result, stage, problem) in [
         (BackupStepRequest::LOWER_OFFSETS, -1, RestoreStage::Downloading, "scripted"),
         (BackupStepRequest::FLUSH, 81, RestoreStage::Downloading, "have not uploaded"),
@@ -209,7 +214,7 @@ async fn a_restore_ends_only_after_all_downloads_the_lowering_of_offsets_and_the
 
 #[tokio::test(start_paused = true)]
 async fn a_restore_waits_until_the_followers_have_fsynced_the_lowered_offsets() {
-    let mut test = Test::cluster(Source::new(OFFSETS_TOPIC, TieredPhase::Backup), |_| {});
+    let mut test = Test::cluster(Source::new(OFFSETS_TOPIC, BucketPhase::Backup(BackupPhase::Uploading)), |_| {});
     let kind = BackupStepRequest::LOWER_OFFSETS;
     *test.brokers.results.lock() = [0, 1].map(|id| ((BrokerId(id), kind), -1)).into();
     test.expect(RestoreStage::Downloading, "scripted").await;
@@ -227,7 +232,7 @@ async fn a_restore_waits_until_the_followers_have_fsynced_the_lowered_offsets() 
 #[tokio::test(start_paused = true)]
 async fn nothing_is_copied_without_the_brokers_the_store_and_the_space() {
     for shares_volume in [false, true] {
-        let source = Source::new("t", TieredPhase::Backup);
+        let source = Source::new("t", BucketPhase::Backup(BackupPhase::Uploading));
         // A shared volume takes both replicas and the objects.
         let needed = source.state().remote_bytes() * if shares_volume { 3 } else { 1 };
         let mut test = Test::cluster(source, |restore| (restore.brokers, restore.shares_volume) = (3, shares_volume));
@@ -249,7 +254,7 @@ async fn nothing_is_copied_without_the_brokers_the_store_and_the_space() {
 
 #[tokio::test(start_paused = true)]
 async fn a_cluster_id_that_was_used_before_stops_the_restore() {
-    let mut test = Test::cluster(Source::new("t", TieredPhase::Active), |_| {});
+    let mut test = Test::cluster(Source::new("t", BucketPhase::Tiered(TieredPhase::Active)), |_| {});
     test.source.upload_snapshot("new", 1);
     test.expect(RestoreStage::Copying, "never used").await;
     assert_eq!(test.objects_below("new/").len(), 1);
@@ -257,7 +262,7 @@ async fn a_cluster_id_that_was_used_before_stops_the_restore() {
 
 #[tokio::test(start_paused = true)]
 async fn a_loss_stops_the_restore_until_it_is_accepted() {
-    let mut test = Test::cluster(Source::new("t", TieredPhase::Backup), |_| {});
+    let mut test = Test::cluster(Source::new("t", BucketPhase::Backup(BackupPhase::Uploading)), |_| {});
     test.source.store.remove(&test.source.path("old", 3));
     test.expect(RestoreStage::Copying, "partition t-0, offsets 5 to 39").await;
     assert!(test.image.topic("t").is_none() && test.objects_below("new/snapshots/").is_empty());
@@ -266,19 +271,19 @@ async fn a_loss_stops_the_restore_until_it_is_accepted() {
     test.expect(RestoreStage::Done, "").await;
     let origin = &test.image.cluster_restore().unwrap().origin;
     assert_eq!((origin.cluster_id.as_str(), origin.snapshot, origin.loss_count), ("old", 1, 1));
-    assert_eq!(test.image.tiered(test.source.key).unwrap().log_start.0, 40);
+    assert_eq!(test.image.bucket_state(test.source.key).unwrap().log_start.0, 40);
     assert_eq!(test.source.verify("new").await.unwrap().loss_count, 0);
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_deleted_topic_returns_under_a_new_id_after_an_outage() {
-    for phase in [TieredPhase::Active, TieredPhase::Backup] {
+    for phase in [BucketPhase::Tiered(TieredPhase::Active), BucketPhase::Backup(BackupPhase::Uploading)] {
         let mut test = Test::topic(phase, "");
         test.source.store.set_outage(Some(StoreErrorKind::Unavailable));
         test.expect(RestoreStage::Copying, "outage").await;
         test.source.store.set_outage(None);
         test.expect(RestoreStage::Done, "").await;
-        assert_eq!(test.image.topic("again").unwrap().tiered(0).unwrap().phase, phase);
+        assert_eq!(test.image.topic("again").unwrap().bucket_state(0).unwrap().phase, phase);
         test.source.image = test.image;
         test.source.upload_snapshot("old", 2);
         let verified = test.source.verify("old").await.unwrap();
@@ -289,17 +294,17 @@ async fn a_deleted_topic_returns_under_a_new_id_after_an_outage() {
 #[tokio::test(start_paused = true)]
 async fn the_restore_of_a_topic_fails_unless_its_loss_is_accepted() {
     for (option, stage, end) in [("", RestoreStage::Failed, None), (" accept-loss", RestoreStage::Done, Some(70))] {
-        let mut test = Test::topic(TieredPhase::Backup, option);
+        let mut test = Test::topic(BucketPhase::Backup(BackupPhase::Uploading), option);
         test.source.store.remove(&test.source.path("old", 7));
         test.expect(stage, "").await;
         assert!(test.image.topic_restore().unwrap().messages[0].contains("partition t-0, offsets 70 to 79"));
-        assert_eq!(test.image.topic("again").map(|topic| topic.tiered(0).unwrap().tiered_end()), end);
+        assert_eq!(test.image.topic("again").map(|topic| topic.bucket_state(0).unwrap().tiered_end()), end);
     }
 }
 
 #[tokio::test(start_paused = true)]
 async fn the_restore_of_a_topic_waits_while_its_new_id_has_other_objects_than_copies() {
-    let mut test = Test::topic(TieredPhase::Backup, "");
+    let mut test = Test::topic(BucketPhase::Backup(BackupPhase::Uploading), "");
     let (old_id, new_id) = (test.source.key.topic.0.simple().to_string(), format!("{:032x}", 999));
     let copy = test.source.path("old", 6).replace(&old_id, &new_id);
     let foreign = copy.replace("/0000000002/", "/0000000001/");
@@ -314,7 +319,7 @@ async fn the_restore_of_a_topic_waits_while_its_new_id_has_other_objects_than_co
 
 #[tokio::test(start_paused = true)]
 async fn the_restore_of_a_cluster_names_a_broker_that_stays_down() {
-    let mut test = Test::cluster(Source::new("t", TieredPhase::Backup), |_| {});
+    let mut test = Test::cluster(Source::new("t", BucketPhase::Backup(BackupPhase::Uploading)), |_| {});
     test.brokers.results.lock().insert((BrokerId(1), BackupStepRequest::DOWNLOADED), -1);
     test.expect(RestoreStage::Downloading, "scripted").await;
     test.register_as(1, true);

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 //! Flushes, the recovery point, and the deletion of backups and of kept topics.
-use odradek_model::LeaderEpoch;
+use odradek_model::{BackupPhase, BucketPhase, LeaderEpoch, TieredPhase};
 use odradek_tiering::bucket_manager::decode_snapshot_header;
 use odradek_wire::private::BackupStepResponse;
 
@@ -29,7 +29,7 @@ impl Steps for Leaders {
 impl Test {
     /// A backup that ends at 30, and a leader that reports this log end.
     fn backup(log_end: Offset) -> Self {
-        let mut test = Self::with(TieredPhase::Backup, &[(BACKUP_ENABLE, "true")]);
+        let mut test = Self::with(BucketPhase::Backup(BackupPhase::Uploading), &[(BACKUP_ENABLE, "true")]);
         test.elect(test.key, 1);
         *test.leaders.log_end.lock() = log_end;
         test
@@ -60,8 +60,8 @@ impl Test {
         self.apply(&[BrokerSettingRecord { broker_id: -1, name: name.into(), value: Some(value.into()) }.into()]);
     }
 
-    fn state(&self) -> TieredState {
-        **self.image.tiered(self.key).unwrap()
+    fn state(&self) -> BucketState {
+        **self.image.bucket_state(self.key).unwrap()
     }
 
     /// The recovery point, on which the status and the newest snapshot have to agree.
@@ -132,16 +132,16 @@ async fn a_cluster_without_topics_has_a_snapshot_and_its_first_topic_causes_the_
     assert_eq!(test.recovery_point(), Some(1000));
     test.key = test.create_topic("first");
     test.run_for(10).await;
-    assert_eq!(test.state().phase, TieredPhase::Backup);
+    assert_eq!(test.state().phase, BucketPhase::Backup(BackupPhase::Uploading));
     assert!(test.recovery_point() >= Some(20_000));
 }
 
 #[tokio::test(start_paused = true)]
 async fn without_the_setting_backups_are_dropped_and_no_leader_is_asked() {
-    let mut test = Test::with(TieredPhase::Backup, &[]);
+    let mut test = Test::with(BucketPhase::Backup(BackupPhase::Uploading), &[]);
     test.elect(test.key, 1);
     test.run_for(2 * DELAY).await;
-    assert_eq!((test.state().phase, test.recovery_point()), (TieredPhase::Disabled, None));
+    assert_eq!((test.state().phase, test.recovery_point()), (BucketPhase::Disabled, None));
     assert!(test.stored_bases().is_empty() && test.leaders.asked.lock().is_empty());
 }
 
@@ -178,14 +178,14 @@ async fn an_emptied_store_restarts_idle_backups_and_withdraws_the_recovery_point
             test.store.remove(key);
         }
         test.run_for(30).await;
-        assert_eq!((test.state().phase, test.state().tiered_end()), (TieredPhase::Backup, end));
+        assert_eq!((test.state().phase, test.state().tiered_end()), (BucketPhase::Backup(BackupPhase::Uploading), end));
         assert_eq!(test.recovery_point().is_some(), end > 0);
     }
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_deleted_topic_keeps_its_objects_until_its_retention_has_ended() {
-    let mut test = Test::with(TieredPhase::Active, &[(DELETED_TOPIC_RETENTION, "300000")]);
+    let mut test = Test::with(BucketPhase::Tiered(TieredPhase::Active), &[(DELETED_TOPIC_RETENTION, "300000")]);
     test.decide(&DeleteTopics { topics: vec![TopicReference::Id(test.key.topic)] }.into());
     test.run_for(300 + DELAY).await;
     assert_eq!((test.stored_bases().len(), test.manager.status().unknown_prefixes), (4, 0));
@@ -195,7 +195,7 @@ async fn a_deleted_topic_keeps_its_objects_until_its_retention_has_ended() {
 
 #[tokio::test(start_paused = true)]
 async fn an_adoption_resets_a_backup_unless_the_other_cluster_has_tiered_the_topic() {
-    for phase in [TieredPhase::Backup, TieredPhase::Active] {
+    for phase in [BucketPhase::Backup(BackupPhase::Uploading), BucketPhase::Tiered(TieredPhase::Active)] {
         let mut test = Test::backup(30);
         let old = test.image.clone();
         (test.phase, test.generation) = (phase, 5);
@@ -207,7 +207,7 @@ async fn an_adoption_resets_a_backup_unless_the_other_cluster_has_tiered_the_top
         assert!(test.leaders.asked.lock().is_empty() && test.recovery_point().is_none());
         test.approve(conflict_id);
         test.run_for(DELAY).await;
-        if phase == TieredPhase::Backup {
+        if phase == BackupPhase::Uploading {
             assert_eq!((test.image.bucket_conflict(), test.state().generation, test.state().objects), (None, 7, None));
         } else {
             assert!(test.manager.status().problems[0].contains("remote.storage.enable=true"));
@@ -218,23 +218,27 @@ async fn an_adoption_resets_a_backup_unless_the_other_cluster_has_tiered_the_top
 
 #[tokio::test(start_paused = true)]
 async fn an_adoption_waits_if_the_first_backup_of_a_topic_would_replace_its_tiered_records() {
-    for phase in [TieredPhase::Starting, TieredPhase::Active] {
+    for phase in [BucketPhase::Tiered(TieredPhase::Starting), BucketPhase::Tiered(TieredPhase::Active)] {
         let mut test = Test::backup(0);
         let key = test.create_topic("young");
         let old = test.image.clone();
-        let state = TieredState { phase, generation: 2, version: 0, log_start: LogStart(0), objects: None };
+        let state = BucketState { phase, generation: 2, version: 0, log_start: LogStart(0), objects: None };
         test.apply(&[TieredPartitionRecord::new(key, &state).into()]);
         let conflict_id = test.restore_later(old).await;
         test.approve(conflict_id);
         test.run_for(DELAY).await;
-        assert!(test.image.tiered(key).is_none());
+        assert!(test.image.bucket_state(key).is_none());
         assert!(test.manager.status().problems[0].contains("young --set remote.storage.enable=true"));
     }
 }
 
 #[tokio::test(start_paused = true)]
 async fn an_adoption_waits_if_a_topic_became_tiered_after_the_last_snapshot() {
-    for (phase, has_state) in [(TieredPhase::Active, true), (TieredPhase::Active, false), (TieredPhase::Backup, true)] {
+    for (phase, has_state) in [
+        (BucketPhase::Tiered(TieredPhase::Active), true),
+        (BucketPhase::Tiered(TieredPhase::Active), false),
+        (BucketPhase::Backup(BackupPhase::Uploading), true),
+    ] {
         let mut test = Test::backup(0);
         if !has_state {
             test.key = test.create_topic("young");
@@ -252,7 +256,7 @@ async fn an_adoption_waits_if_a_topic_became_tiered_after_the_last_snapshot() {
 #[tokio::test(start_paused = true)]
 async fn a_tiered_object_beside_a_backup_is_kept() {
     let mut test = Test::backup(30);
-    (test.phase, test.generation) = (TieredPhase::Active, 3);
+    (test.phase, test.generation) = (BucketPhase::Tiered(TieredPhase::Active), 3);
     let object = test.upload(None, 25, Some(24));
     test.run_for(2 * DELAY).await;
     assert!(test.is_stored(&object));

@@ -2,7 +2,7 @@
 //! What slow partitions leave in the bucket, and how deletions and adoptions treat merged objects.
 #![allow(clippy::print_stdout, reason = "the figures are read, not only judged")]
 use odradek_log::ProducerSnapshot;
-use odradek_model::{ObjectEntry, TopicSettings};
+use odradek_model::{BackupPhase, BucketPhase, ObjectEntry, TieredPhase, TopicSettings};
 use odradek_tiering::merge::{MergeInput, MergeRules, merge_objects};
 
 use super::*;
@@ -40,7 +40,7 @@ struct Cost {
 
 /// Uploads a batch of 1 kB from an idempotent producer in each interval, with the default settings except for `min_inputs`.
 /// Returns the cost after each upload.
-async fn run_slow_partition(phase: TieredPhase, interval_s: u64, uploads: i64, min_inputs: Option<usize>) -> Vec<Cost> {
+async fn run_slow_partition(phase: BucketPhase, interval_s: u64, uploads: i64, min_inputs: Option<usize>) -> Vec<Cost> {
     let defaults = BrokerSettings::default();
     let numbers = ["delete.delay", "full.listing.interval", "snapshot.interval"]
         .map(|name| format!("remote.log.{name}.ms"))
@@ -78,7 +78,7 @@ async fn run_slow_partition(phase: TieredPhase, interval_s: u64, uploads: i64, m
         let head = footer.entry;
         (list, oldest) = (footer.list, if head.name.base == 0 { head } else { oldest });
         let objects = Some(TieredObjects { head, oldest, ..TieredObjects::default() });
-        let state = TieredState { phase, generation: 2, version: base + 100, log_start: LogStart(0), objects };
+        let state = BucketState { phase, generation: 2, version: base + 100, log_start: LogStart(0), objects };
         test.apply(&[TieredPartitionRecord::new(test.key, &state).into()]);
         // The bucket manager is idle between two snapshots, so most of that time can pass in one step.
         for _ in 0..interval_s / 300 {
@@ -98,7 +98,9 @@ async fn run_slow_partition(phase: TieredPhase, interval_s: u64, uploads: i64, m
 /// Each partition is merged by itself, so 1,000 of them leave at most 1,000 times the objects of the worst moment of one.
 #[tokio::test(start_paused = true)]
 async fn after_a_week_a_slow_partition_has_at_most_150_objects_and_half_as_many_bytes_again() {
-    for (phase, interval_s) in [(TieredPhase::Backup, 300), (TieredPhase::Active, 900)] {
+    for (phase, interval_s) in
+        [(BucketPhase::Backup(BackupPhase::Uploading), 300), (BucketPhase::Tiered(TieredPhase::Active), 900)]
+    {
         let uploads_a_day = 86_400 / interval_s as usize;
         let costs = run_slow_partition(phase, interval_s, 7 * uploads_a_day as i64, None).await;
         let last_day = &costs[6 * uploads_a_day..];
@@ -111,7 +113,7 @@ async fn after_a_week_a_slow_partition_has_at_most_150_objects_and_half_as_many_
 
 #[tokio::test(start_paused = true)]
 async fn even_without_merges_a_footer_is_about_twice_as_large_as_a_kilobyte_of_records() {
-    let cost = run_slow_partition(TieredPhase::Active, 900, 520, Some(0)).await[519];
+    let cost = run_slow_partition(BucketPhase::Tiered(TieredPhase::Active), 900, 520, Some(0)).await[519];
     println!("{cost:?}");
     assert!(cost.objects == 520 && cost.bytes < cost.record_bytes * 7 / 2, "{cost:?}");
 }
@@ -154,7 +156,7 @@ async fn an_adoption_takes_a_merge_that_is_newer_than_the_last_snapshot_if_it_co
         let conflict_id = test.restore_later(old).await;
         test.approve(conflict_id);
         test.run_for(DELAY).await;
-        let head = test.image.tiered(test.key).unwrap().objects.unwrap().head;
+        let head = test.image.bucket_state(test.key).unwrap().objects.unwrap().head;
         assert_eq!(head, if has_other_records { committed } else { test.chain[3].entry });
     }
 }
@@ -176,6 +178,6 @@ async fn an_adoption_replaces_a_head_that_the_other_cluster_has_merged_and_delet
         }
         test.approve(conflict_id);
         test.run_for(DELAY).await;
-        assert_eq!(test.image.tiered(test.key).unwrap().objects.unwrap().head, test.chain[3].entry);
+        assert_eq!(test.image.bucket_state(test.key).unwrap().objects.unwrap().head, test.chain[3].entry);
     }
 }

@@ -1,6 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 //! Flushes, and the leader of a backup.
 
+use odradek_model::{BackupPhase, BucketPhase};
+
 use odradek_log::EpochEntry;
 
 use super::*;
@@ -8,7 +10,7 @@ use super::*;
 impl Fixture {
     fn backup(log_end: Offset) -> Self {
         let mut fixture = Self::new(&[0, log_end]);
-        fixture.state.phase = TieredPhase::Backup;
+        fixture.state.phase = BucketPhase::Backup(BackupPhase::Uploading);
         fixture
     }
 

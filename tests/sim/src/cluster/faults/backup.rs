@@ -3,7 +3,7 @@
 
 use odradek_disk::Outage;
 use odradek_metadata::{Image, RestoreStage};
-use odradek_model::{OFFSETS_TOPIC, TieredPhase};
+use odradek_model::{BackupPhase, OFFSETS_TOPIC};
 use odradek_objects::StoreErrorKind;
 
 use super::{Fault, POWER_LOSSES};
@@ -21,8 +21,8 @@ impl Fault {
 }
 
 fn count_downloads(image: &Image) -> usize {
-    let states = image.topics().flat_map(|topic| topic.tiered_partitions());
-    states.filter(|(_, state)| state.phase == TieredPhase::Restoring).count()
+    let states = image.topics().flat_map(|topic| topic.bucket_states());
+    states.filter(|(_, state)| state.phase == BackupPhase::Restoring).count()
 }
 
 impl World {
@@ -83,8 +83,8 @@ impl World {
         }
         let topics = self.newest_image.topics().filter(|topic| topic.name.as_str() != OFFSETS_TOPIC);
         let leaders: Vec<usize> = topics
-            .flat_map(|topic| topic.tiered_partitions().zip(&topic.partitions))
-            .filter(|((_, state), partition)| state.phase == TieredPhase::Restoring && partition.replicas.len() > 1)
+            .flat_map(|topic| topic.bucket_states().zip(&topic.partitions))
+            .filter(|((_, state), partition)| state.phase == BackupPhase::Restoring && partition.replicas.len() > 1)
             .map(|(_, partition)| partition.replicas[0].0 as usize)
             .collect();
         if leaders.is_empty() {

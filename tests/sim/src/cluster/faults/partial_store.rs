@@ -16,7 +16,7 @@ impl World {
     /// Begins a fault for all machines, which lasts until [`Self::repair_store`]. Returns the partition that it aims at, or
     /// `None` if no partition uses the bucket yet.
     pub(in crate::cluster) fn begin_partial_fault(&mut self, fault: PartialFault) -> Option<TopicIdPartition> {
-        let states = self.newest_image.topics().flat_map(|topic| topic.tiered_partitions());
+        let states = self.newest_image.topics().flat_map(|topic| topic.bucket_states());
         let keys: Vec<TopicIdPartition> = states.map(|(key, _)| key).collect();
         let object_bytes = self.profile.tiered.filter(|_| !keys.is_empty())?.object_bytes;
         let victim = self.sim.random.pick(&keys);

@@ -11,8 +11,8 @@ use std::sync::Arc;
 
 use odradek_metadata::{Image, PartitionImage, TopicImage};
 use odradek_model::{
-    MANAGED_TOPICS, OFFSETS_TOPIC, Offset, ProducerId, TRANSACTIONS_TOPIC, TieredPhase, TieredState, Timestamp,
-    TopicId, TopicIdPartition,
+    BackupPhase, BucketPhase, BucketState, MANAGED_TOPICS, OFFSETS_TOPIC, Offset, ProducerId, TRANSACTIONS_TOPIC,
+    TieredPhase, Timestamp, TopicId, TopicIdPartition,
 };
 use odradek_wire::messages::{AcknowledgeType, AcknowledgementBatch, ShareFetchResponse};
 use uuid::Uuid;
@@ -180,7 +180,7 @@ impl ClusterHistory {
     fn note_election(&mut self, key: TopicIdPartition, topic: &TopicImage, partition: &PartitionImage, before: &Image) {
         let Some(earlier) = before.partition(key) else { return };
         let is_unclean = partition.recovering || partition.unclean_epoch != earlier.unclean_epoch;
-        let was_downloading = before.tiered(key).is_some_and(|state| state.phase == TieredPhase::Restoring);
+        let was_downloading = before.bucket_state(key).is_some_and(|state| state.phase == BackupPhase::Restoring);
         if partition.leader_epoch == earlier.leader_epoch || !is_unclean || was_downloading {
             return;
         }
@@ -202,9 +202,12 @@ impl ClusterHistory {
         let Some(history) = self.partitions.get_mut(&key).filter(|history| history.restored.is_none()) else {
             return Ok(());
         };
-        let state: Option<TieredState> = self.image.tiered(key).map(|state| **state);
+        let state: Option<BucketState> = self.image.bucket_state(key).map(|state| **state);
         let uploads = state.is_some_and(|state| {
-            !matches!(state.phase, TieredPhase::Stopping | TieredPhase::Backfilling | TieredPhase::Disabled)
+            !matches!(
+                state.phase,
+                BucketPhase::Tiered(TieredPhase::Stopping | TieredPhase::Backfilling) | BucketPhase::Disabled
+            )
         });
         history.restored = Some(RestoredPartition { state, is_protected: uploads && !topic.is_copy_disabled() });
         if partition.leader_epoch <= history.highest_epoch {
@@ -230,7 +233,7 @@ impl ClusterHistory {
         let history = self.partitions.entry(key).or_default();
         history.is_compacted |= topic.overrides.get("cleanup.policy").is_some_and(|policy| policy.contains("compact"));
         (history.may_switch, history.highest_epoch) = (self.switched_topic == Some(name), partition.leader_epoch);
-        let Some((earlier, state)) = before.tiered(key).zip(self.image.tiered(key)) else { return Ok(()) };
+        let Some((earlier, state)) = before.bucket_state(key).zip(self.image.bucket_state(key)) else { return Ok(()) };
         history.uploaded_end = state.tiered_end();
         let is_new_generation = earlier.generation < state.generation;
         if is_new_generation && earlier.phase == TieredPhase::Active && history.may_switch {
@@ -238,8 +241,8 @@ impl ClusterHistory {
             let dropped = history.objects.values().filter(|(object, _)| object.generation == earlier.generation);
             history.highest_start = dropped.map(|(object, _)| object.end).fold(history.highest_start, Offset::max);
         }
-        let head = |state: &TieredState| state.objects.map(|objects| objects.head.name.id);
-        if state.phase != TieredPhase::Backup || state.objects.is_none() || head(state) == head(earlier) {
+        let head = |state: &BucketState| state.objects.map(|objects| objects.head.name.id);
+        if state.phase != BackupPhase::Uploading || state.objects.is_none() || head(state) == head(earlier) {
             return Ok(());
         }
         // A snapshot could contain any committed chain, and a run restores only one or two of them.

@@ -13,7 +13,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Bytes;
 use odradek_log::AbortedTransaction;
 use odradek_model::{
-    LeaderEpoch, ObjectEntry, ObjectName, Offset, ProducerId, SnapshotName, TieredPhase, TieredState, TopicIdPartition,
+    BucketState, LeaderEpoch, ObjectEntry, ObjectName, Offset, ProducerId, SnapshotName, TieredPhase, TopicIdPartition,
 };
 use odradek_objects::MemoryStore;
 use odradek_records::{Batch, BatchHeader, Batches};
@@ -85,7 +85,7 @@ pub(in crate::cluster) struct CommitFacts<'a> {
 #[derive(Debug, Default)]
 pub(in crate::cluster) struct TieredPartition {
     /// The newest committed state. `None` if the partition was never tiered, or if its topic is deleted.
-    pub(in crate::cluster) state: Option<TieredState>,
+    pub(in crate::cluster) state: Option<BucketState>,
     /// The highest log start that DeleteRecords or a leader's retention has asked for.
     pub(in crate::cluster) requested_start: Offset,
     /// The highest log start that ordinary retention has given a replica.
@@ -165,7 +165,7 @@ impl TieredPartition {
 
     /// The tiered end at the moment of a switch that has led to `after`. One image may contain further commits before the
     /// switch, and then only an upper bound is known.
-    pub(in crate::cluster) fn end_before_switch(&self, after: &TieredState) -> Offset {
+    pub(in crate::cluster) fn end_before_switch(&self, after: &BucketState) -> Offset {
         let Some(before) = self.state else { return 0 };
         let names = self.objects.values().map(|object| object.entry.name);
         let unseen = names.filter(|name| name.generation == before.generation && after.version > before.version + 1);
@@ -175,7 +175,7 @@ impl TieredPartition {
     /// Checks a new state, and returns the records that it adds.
     pub(in crate::cluster) fn commit(
         &mut self,
-        after: &TieredState,
+        after: &BucketState,
         facts: &CommitFacts<'_>,
     ) -> Result<Vec<Entry>, Violation> {
         self.check_change(after, facts.highest_start)?;
@@ -222,10 +222,10 @@ impl TieredPartition {
         self.replace_chain(Vec::new(), now);
     }
 
-    fn check_change(&self, after: &TieredState, highest_start: Offset) -> Result<(), Violation> {
+    fn check_change(&self, after: &BucketState, highest_start: Offset) -> Result<(), Violation> {
         let mut allowed_start = highest_start;
         if let Some(before) = self.state {
-            let position = |state: &TieredState| (state.generation, state.tiered_end());
+            let position = |state: &BucketState| (state.generation, state.tiered_end());
             if after.version <= before.version
                 || after.log_start < before.log_start
                 || position(after) < position(&before)
@@ -246,7 +246,7 @@ impl TieredPartition {
     }
 
     /// The ids of the objects from a state's log start to its tiered end.
-    fn chain_of(&self, state: &TieredState) -> Result<Vec<u64>, Violation> {
+    fn chain_of(&self, state: &BucketState) -> Result<Vec<u64>, Violation> {
         let Some(objects) = state.objects else { return Ok(Vec::new()) };
         let (mut chain, mut id, mut end) = (Vec::new(), objects.head.name.id, objects.head.name.end);
         while end > state.log_start.0 {
@@ -380,8 +380,8 @@ impl TieredPartition {
     }
 }
 
-pub(in crate::cluster) fn describe_state(state: &TieredState) -> String {
-    let TieredState { phase, generation, version, log_start, objects } = *state;
+pub(in crate::cluster) fn describe_state(state: &BucketState) -> String {
+    let BucketState { phase, generation, version, log_start, objects } = *state;
     let head = objects.map_or_else(|| "none".to_owned(), |objects| describe_object(&objects.head.name));
     format!("version {version}, {phase:?} in generation {generation}, log start {}, head {head}", log_start.0)
 }

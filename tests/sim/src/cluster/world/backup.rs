@@ -166,7 +166,7 @@ impl World {
 
     fn chain_cuts_transaction(&self) -> bool {
         let keys = self.partitions_of(&[TRANSACTIONAL]);
-        let mut heads = keys.iter().filter_map(|key| Some(self.newest_image.tiered(*key)?.objects?.head.name.id));
+        let mut heads = keys.iter().filter_map(|key| Some(self.newest_image.bucket_state(*key)?.objects?.head.name.id));
         heads.any(|id| self.backup.open_transactions.get(&id).is_some_and(|open| !open.is_empty()))
     }
 

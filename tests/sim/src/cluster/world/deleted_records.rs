@@ -58,7 +58,8 @@ impl World {
     fn check_committed_start(&mut self, key: TopicIdPartition, deleted: Offset) {
         // The records may have been deleted before a switch, and the next leader may have lost its log start.
         let may_be_lost = self.has_workload(TieredWorkload::Switches) && self.is_beyond_budget(key);
-        let state = self.newest_image.tiered(key).filter(|state| state.phase == TieredPhase::Active && !may_be_lost);
+        let state =
+            self.newest_image.bucket_state(key).filter(|state| state.phase == TieredPhase::Active && !may_be_lost);
         if let Some(start) = state.map(|state| state.log_start.0).filter(|start| *start < deleted) {
             self.sim.violate(
                 ViolationKind::DeletedRecordsReturned,

@@ -19,7 +19,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use odradek_metadata::Image;
-use odradek_model::{Offset, TieredPhase, TieredState, TopicIdPartition};
+use odradek_model::{BucketPhase, BucketState, Offset, TieredPhase, TopicIdPartition};
 use odradek_objects::MemoryStore;
 use odradek_replication_tasks::TieredFacts;
 use odradek_tiering::keys::ParsedKey;
@@ -89,8 +89,8 @@ impl World {
     }
 
     /// The partitions that have a tiered state in the newest image, apart from backups.
-    fn tiered_states(&self) -> Vec<(TopicIdPartition, TieredState)> {
-        let states = self.newest_image.topics().flat_map(|topic| topic.tiered_partitions());
+    fn tiered_states(&self) -> Vec<(TopicIdPartition, BucketState)> {
+        let states = self.newest_image.topics().flat_map(|topic| topic.bucket_states());
         states.filter(|(_, state)| !state.phase.is_backup()).map(|(key, state)| (key, **state)).collect()
     }
 
@@ -185,14 +185,14 @@ impl World {
             );
         }
         for (key, partition) in &mut self.oracle.tiered.partitions {
-            partition.has_backup = image.tiered(*key).is_some_and(|state| state.phase.is_backup());
+            partition.has_backup = image.bucket_state(*key).is_some_and(|state| state.phase.is_backup());
             if partition.state.is_some() && image.partition(*key).is_none() {
                 self.sim.trace(|| format!("  tiered: {} is deleted", describe_partition(*key)));
                 partition.topic_deleted(self.sim.now);
             }
         }
         for (key, state) in self.tiered_states() {
-            if before.tiered(key).is_none_or(|earlier| **earlier != state)
+            if before.bucket_state(key).is_none_or(|earlier| **earlier != state)
                 && let Err(violation) = self.check_tiered_change(key, before, &state)
             {
                 self.sim.check(Err(self.with_partition(key, violation)));
@@ -201,8 +201,7 @@ impl World {
         for (key, earlier, partition) in changed_partitions(before, &image) {
             if let Some(leader) =
                 partition.leader.filter(|_| earlier.is_some_and(|earlier| earlier.leader != partition.leader))
-                && let Some(objects) =
-                    image.tiered(key).filter(|state| state.phase.is_tiered()).and_then(|state| state.objects)
+                && let Some(objects) = image.tiered(key).and_then(|state| state.objects)
                 && self.tiered_facts(leader.0 as usize, key).is_some_and(|facts| facts.log_end < objects.head.name.end)
             {
                 self.sim.tally.note(Happening::ElectedBelowTieredEnd);
@@ -216,14 +215,14 @@ impl World {
         &mut self,
         key: TopicIdPartition,
         before: &Image,
-        state: &TieredState,
+        state: &BucketState,
     ) -> Result<(), Violation> {
         if self.sim.has_trace() {
             let line =
                 format!("  tiered: {} of {}: {}", describe_partition(key), self.topic_name(key), describe_state(state));
             self.sim.trace(|| line);
         }
-        let earlier = before.tiered(key).map(|earlier| **earlier).filter(|earlier| !earlier.phase.is_backup());
+        let earlier = before.bucket_state(key).map(|earlier| **earlier).filter(|earlier| !earlier.phase.is_backup());
         let is_new_generation = earlier.is_some_and(|earlier| earlier.generation < state.generation);
         if is_new_generation && self.has_workload(TieredWorkload::Switches) {
             // Switching off deletes the records in the bucket, and each replica may have deleted its copies of them.
@@ -250,9 +249,9 @@ impl World {
         for entry in added.into_iter().filter(|entry| entry.offset >= complete_from) {
             self.oracle.records.uploaded(key, entry)?;
         }
-        let enters = |phase: TieredPhase| state.phase == phase && earlier.is_some_and(|earlier| earlier.phase != phase);
-        self.sim.tally.add(Happening::TieringSwitchedOn, enters(TieredPhase::Active).into());
-        self.sim.tally.add(Happening::TieringSwitchedOff, enters(TieredPhase::Disabled).into());
+        let enters = |phase: BucketPhase| state.phase == phase && earlier.is_some_and(|earlier| earlier.phase != phase);
+        self.sim.tally.add(Happening::TieringSwitchedOn, enters(BucketPhase::Tiered(TieredPhase::Active)).into());
+        self.sim.tally.add(Happening::TieringSwitchedOff, enters(BucketPhase::Disabled).into());
         let heads = earlier.and_then(|earlier| earlier.objects).zip(state.objects);
         let is_merged = heads.is_some_and(|(old, new)| new.head.replaces(&old.head));
         self.sim.tally.add(Happening::ObjectsMerged, is_merged.into());
@@ -291,7 +290,7 @@ impl World {
 
     /// Removes the uncommitted objects that contain records which the leader lacks, as an administrator would. The leader
     /// commits no gap while such objects exist.
-    fn remove_blocking_orphans(&mut self, key: TopicIdPartition, state: &TieredState) {
+    fn remove_blocking_orphans(&mut self, key: TopicIdPartition, state: &BucketState) {
         let Some(facts) = self.leader_id(key).and_then(|id| self.tiered_facts(id, key)) else { return };
         let missing = state.tiered_end()..facts.local_start.0;
         if state.phase != TieredPhase::Active || missing.is_empty() || !self.is_current_leader(key, &facts) {
@@ -323,7 +322,7 @@ impl World {
         &self,
         id: usize,
         key: TopicIdPartition,
-        newest: &TieredState,
+        newest: &BucketState,
         facts: &TieredFacts,
     ) -> Option<(ViolationKind, &'static str)> {
         let (process, highest_start) =

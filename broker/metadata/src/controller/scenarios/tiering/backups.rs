@@ -1,7 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 //! Backups, the restore of a cluster, and the restore and the purge of deleted topics.
 
-use odradek_model::TieredPhase::{Backup, Restoring};
+use odradek_model::BackupPhase::{Restoring, Uploading};
+use odradek_model::BucketPhase::Backup;
 use odradek_model::{OFFSETS_TOPIC, PARTITION_EPOCH_JUMP, PURGE_TOPIC, RESTORE_TOPIC, TRANSACTIONS_TOPIC, TopicName};
 
 use super::*;
@@ -111,19 +112,19 @@ fn the_switch_covers_new_partitions_and_leaves_tiered_topics_alone() {
     assert_eq!((cluster.unprotected(), cluster.tiered().tiered_end()), (vec!["excluded"], 10));
 
     assert!(cluster.commit(&cluster.tiered().starting_at(LogStart(3))));
-    for (command, phase, generation) in [(OFF, Disabled, 4), (ON, Backup, 6)] {
+    for (command, phase, generation) in [(OFF, Disabled, 4), (ON, Backup(Uploading), 6)] {
         assert!(cluster.takes_effect(command));
         let state = cluster.tiered();
         assert_eq!((state.phase, state.generation, state.tiered_end()), (phase, generation, 3));
         assert!(!cluster.unprotected().contains(&"tiered"));
     }
     cluster.alter("t", ENABLE, Some("true")).expect("switched on");
-    assert_eq!(cluster.tiered().phase, Starting);
+    assert_eq!(cluster.tiered().phase, Tiered(Starting));
 }
 
 #[test]
 fn disabled_copying_drops_a_backup_but_no_tiered_records() {
-    for (mut cluster, phase, end) in [(with_backup(), Disabled, 0), (with_object(), Active, 10)] {
+    for (mut cluster, phase, end) in [(with_backup(), Disabled, 0), (with_object(), Tiered(Active), 10)] {
         cluster.alter("t", "remote.log.copy.disable", Some("true")).expect("a valid setting");
         assert_eq!(cluster.alter_backup(ON), Ok(CommandProgress::Complete));
         assert_eq!((cluster.tiered().phase, cluster.tiered().tiered_end()), (phase, end));
@@ -143,12 +144,12 @@ fn a_topic_whose_states_do_not_fit_stays_unprotected() {
 #[test]
 fn only_the_next_generation_shortens_a_backup() {
     let mut cluster = with_backup();
-    assert!(!cluster.commit(&TieredState { phase: Active, ..cluster.tiered() }));
+    assert!(!cluster.commit(&BucketState { phase: Tiered(Active), ..cluster.tiered() }));
     for change in [TieredChange::HandOver(BrokerId(2)), TieredChange::Conflict { id: 7 }] {
         assert!(!cluster.takes_effect(cluster.tiered_command(change)));
     }
     for generation in [2, 4, 3] {
-        assert_eq!(cluster.commit(&TieredState { generation, objects: None, ..cluster.tiered() }), generation == 3);
+        assert_eq!(cluster.commit(&BucketState { generation, objects: None, ..cluster.tiered() }), generation == 3);
     }
 }
 
@@ -156,7 +157,7 @@ fn only_the_next_generation_shortens_a_backup() {
 fn only_a_reset_drops_a_backup_during_a_conflict() {
     let mut cluster = with_backup();
     assert!(cluster.finds_unknown(1, 1) && !cluster.takes_effect(OFF));
-    assert!(!cluster.commit(&TieredState { generation: 3, objects: None, ..cluster.tiered() }));
+    assert!(!cluster.commit(&BucketState { generation: 3, objects: None, ..cluster.tiered() }));
     let key = cluster.key("t", 0);
     for (highest_listed, resets) in [(u32::MAX, false), (7, true), (7, false)] {
         assert_eq!(cluster.takes_effect(AlterBackup::Reset { key, generation: 2, highest_listed }), resets);
@@ -178,11 +179,11 @@ fn a_restore_keeps_ids_and_states_but_not_the_placement() {
     let mut cluster = Cluster::of(2);
     cluster.load_all(&source);
     assert_eq!(cluster.key("t", 0), source.key("t", 0));
-    assert_eq!(cluster.tiered(), TieredState { phase: Restoring, ..source.tiered() });
+    assert_eq!(cluster.tiered(), BucketState { phase: Backup(Restoring), ..source.tiered() });
     assert_eq!(["t", OFFSETS_TOPIC].map(|name| cluster.partition(name, 0).isr.len()), [2, 2]);
     let (image, partition) = (&cluster.image, cluster.partition("t", 0));
     assert_eq!([partition.leader_epoch, partition.unclean_epoch], [PARTITION_EPOCH_JUMP + 1; 2]);
-    assert_eq!(image.tiered(cluster.key("t", 1)).unwrap().phase, Backup);
+    assert_eq!(image.bucket_state(cluster.key("t", 1)).unwrap().phase, Backup(Uploading));
     assert_eq!(image.next_producer_id(), source.image.next_producer_id());
     assert!(image.topic("t").unwrap().overrides.keys().eq(["retention.ms"]));
     assert!(image.broker_settings(BrokerSettingsScope::AllBrokers).unwrap().keys().eq(["log.retention.ms"]));
@@ -248,7 +249,7 @@ fn a_plan_that_cannot_be_loaded_is_rejected() {
 fn a_restore_ends_only_after_the_current_process_of_each_replica_has_downloaded() {
     let mut cluster = Cluster::of(2);
     cluster.load_all(&with_backup());
-    assert!(!cluster.commit(&TieredState { phase: Backup, ..cluster.tiered() }));
+    assert!(!cluster.commit(&BucketState { phase: Backup(Uploading), ..cluster.tiered() }));
     let late = cluster.downloaded_by(&[1, 2]);
     cluster.restart(2, |_| {});
     for command in [late, cluster.downloaded_by(&[1]), AlterBackup::Finish] {
@@ -259,7 +260,7 @@ fn a_restore_ends_only_after_the_current_process_of_each_replica_has_downloaded(
         assert!(cluster.image.is_restoring() && cluster.takes_effect(command.clone()));
         assert_eq!(cluster.alter_backup(command), Ok(CommandProgress::Complete));
     }
-    assert_eq!((cluster.tiered().phase, cluster.partition("t", 0).leader_epoch), (Backup, epoch + 1));
+    assert_eq!((cluster.tiered().phase, cluster.partition("t", 0).leader_epoch), (Backup(Uploading), epoch + 1));
     assert!(!cluster.image.is_restoring() && cluster.commit(&cluster.uploaded_to(20)));
 }
 
@@ -279,10 +280,13 @@ fn volumes_that_are_lost_during_a_restore_are_refilled() {
             let late = cluster.downloaded_by(brokers);
             assert!(!was_downloaded || cluster.takes_effect(late.clone()));
             for id in brokers {
-                assert_eq!(cluster.tiered().phase == Backup, was_downloaded, "an in-sync replica is left");
+                assert_eq!(cluster.tiered().phase == Backup(Uploading), was_downloaded, "an in-sync replica is left");
                 replace_volume(&mut cluster, *id);
             }
-            assert_eq!((cluster.tiered().phase, cluster.tiered().objects), (Restoring, source.tiered().objects));
+            assert_eq!(
+                (cluster.tiered().phase, cluster.tiered().objects),
+                (Backup(Restoring), source.tiered().objects)
+            );
             assert!(!cluster.takes_effect(late) && !cluster.takes_effect(AlterBackup::Finish));
             assert!(cluster.takes_effect(cluster.downloaded_by(brokers)) && cluster.takes_effect(AlterBackup::Finish));
             assert_eq!(cluster.image.leaderless_count(), 0);
@@ -300,7 +304,7 @@ fn a_restore_waits_for_an_absent_volume_and_refills_none_after_its_end() {
     cluster.set(1, BrokerState::Unfenced);
     assert!(cluster.takes_effect(AlterBackup::Finish));
     replace_volume(&mut cluster, 1);
-    assert_eq!((cluster.tiered().phase, cluster.partition("t", 0).leader), (Backup, None));
+    assert_eq!((cluster.tiered().phase, cluster.partition("t", 0).leader), (Backup(Uploading), None));
 }
 
 #[test]
@@ -362,7 +366,7 @@ fn a_deleted_topic_returns_with_a_new_id() {
     assert!(cluster.takes_effect(cluster.create_command(deleted)));
     assert_eq!(cluster.alter_backup(cluster.create_command(deleted)), Ok(CommandProgress::Complete));
     assert!(!cluster.takes_effect(AlterBackup::FailTopic { id: NEW_ID, reason: "late".into() }));
-    assert_eq!((cluster.key("t", 0).topic, cluster.tiered().phase), (NEW_ID, Restoring));
+    assert_eq!((cluster.key("t", 0).topic, cluster.tiered().phase), (NEW_ID, Backup(Restoring)));
     assert!(cluster.image.awaits_downloads() && !cluster.image.is_restoring());
     assert!(cluster.alter("t", ENABLE, Some("true")).is_err());
     let topics = vec![NewPartitions { topic: "t".into(), count: 3, assignments: None }];
@@ -375,7 +379,7 @@ fn a_deleted_topic_returns_with_a_new_id() {
 #[test]
 fn the_stored_ends_are_those_after_the_losses() {
     let mut cluster = with_backup();
-    let states = vec![cluster.tiered(), **cluster.image.tiered(cluster.key("t", 1)).unwrap()];
+    let states = vec![cluster.tiered(), **cluster.image.bucket_state(cluster.key("t", 1)).unwrap()];
     assert!(cluster.commit(&cluster.uploaded_to(20)));
     cluster.grow_to(3);
     cluster.delete_topic();
@@ -426,7 +430,7 @@ fn invalid_requests_for_a_restore_are_rejected() {
     cluster.set_for_all(RESTORE_TOPIC, &value).expect("a valid request");
     assert!(cluster.image.topic_restore().unwrap().accepts_loss);
     assert!(cluster.takes_effect(cluster.create_command(deleted)));
-    assert_eq!((cluster.topic_stage(), cluster.tiered().phase), (RestoreStage::Done, Active));
+    assert_eq!((cluster.topic_stage(), cluster.tiered().phase), (RestoreStage::Done, Tiered(Active)));
 
     assert!(cluster.finds_unknown(1, 1));
     let error = cluster.request_restore("t other", TopicId(Uuid::from_u128(999))).unwrap_err();

@@ -7,7 +7,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use odradek_model::{LeaderEpoch, ObjectName, Offset, TieredState, Timestamp};
+use odradek_model::{BucketState, LeaderEpoch, ObjectName, Offset, Timestamp};
 
 use crate::cluster::record::{is_marker, is_tombstone, key_of};
 use crate::{Violation, ViolationKind};
@@ -37,7 +37,7 @@ pub(in crate::cluster) struct Acknowledged {
 /// A partition as the restore has created it.
 #[derive(Clone, Copy, Debug)]
 pub(in crate::cluster) struct RestoredPartition {
-    pub(in crate::cluster) state: Option<TieredState>,
+    pub(in crate::cluster) state: Option<BucketState>,
     pub(in crate::cluster) is_protected: bool,
 }
 
@@ -80,7 +80,7 @@ impl PartitionHistory {
         self.unclean_epochs.range(..=leader_epoch).count()
     }
 
-    fn branch_of_head(&self, state: &TieredState) -> usize {
+    fn branch_of_head(&self, state: &BucketState) -> usize {
         state.objects.map_or(0, |objects| self.branch_of(objects.head.name.leader_epoch))
     }
 
@@ -95,7 +95,7 @@ impl PartitionHistory {
     }
 
     /// The records in the objects of a chain, from its log start on.
-    pub(in crate::cluster) fn chain_records(&self, state: &TieredState) -> Numbers {
+    pub(in crate::cluster) fn chain_records(&self, state: &BucketState) -> Numbers {
         let (mut records, start) = (Numbers::new(), state.log_start.0);
         let mut next = state.objects.map(|objects| objects.head.name.id);
         while let Some((name, numbers)) = next.and_then(|id| self.objects.get(&id)) {
@@ -105,7 +105,7 @@ impl PartitionHistory {
         records
     }
 
-    pub(in crate::cluster) fn restored_state(&self) -> Option<TieredState> {
+    pub(in crate::cluster) fn restored_state(&self) -> Option<BucketState> {
         self.restored?.state
     }
 
@@ -166,14 +166,14 @@ impl PartitionHistory {
     }
 
     /// Whether the chain of a compacted partition must contain the value that each key had at the chain's end.
-    pub(in crate::cluster) fn promises_keys(&self, state: &TieredState) -> bool {
+    pub(in crate::cluster) fn promises_keys(&self, state: &BucketState) -> bool {
         state.phase.is_backup() && self.branch_of_head(state) == 0 && !self.has_unread_log
     }
 
     /// Checks that a log contains exactly the committed records below the end of this state, followed only by markers.
     pub(in crate::cluster) fn check_prefix(
         &self,
-        state: &TieredState,
+        state: &BucketState,
         log: &LogContent,
         is_visible: Visibility<'_>,
     ) -> Result<(), Violation> {
@@ -247,16 +247,16 @@ fn check_keys(expected: &Table, found: &Table) -> Result<(), Violation> {
 
 #[cfg(test)]
 mod tests {
-    use odradek_model::{LogStart, TieredObjects, TieredPhase};
+    use odradek_model::{BackupPhase, BucketPhase, LogStart, TieredObjects};
 
     use super::*;
     use crate::cluster::record::number;
 
-    fn backup(end: Offset, leader_epoch: LeaderEpoch) -> TieredState {
+    fn backup(end: Offset, leader_epoch: LeaderEpoch) -> BucketState {
         let mut objects = TieredObjects::default();
         (objects.head.name.end, objects.head.name.leader_epoch) = (end, leader_epoch);
-        TieredState {
-            phase: TieredPhase::Backup,
+        BucketState {
+            phase: BucketPhase::Backup(BackupPhase::Uploading),
             generation: 2,
             version: 1,
             log_start: LogStart(0),
@@ -264,7 +264,7 @@ mod tests {
         }
     }
 
-    fn problem(history: &PartitionHistory, state: &TieredState, records: &[(Offset, u64)]) -> Option<ViolationKind> {
+    fn problem(history: &PartitionHistory, state: &BucketState, records: &[(Offset, u64)]) -> Option<ViolationKind> {
         let all: Numbers = records.iter().copied().collect();
         let log = LogContent { visible: all.clone(), all };
         history.check_prefix(state, &log, &|_| Some(true)).err().map(|violation| violation.kind)

@@ -5,7 +5,7 @@
 //! never committed.
 
 use odradek_metadata::Image;
-use odradek_model::{ObjectName, TieredState, TopicIdPartition};
+use odradek_model::{BucketState, ObjectName, TopicIdPartition};
 use odradek_objects::MemoryStore;
 use odradek_tiering::bucket_manager::decode_snapshot;
 use odradek_tiering::keys::ParsedKey;
@@ -23,12 +23,12 @@ fn violation(kind: ViolationKind, full_key: &str, problem: &str) -> Violation {
     Violation::new(kind, format!("{} {problem}", describe_key(full_key)))
 }
 
-fn is_expired(state: &TieredState, name: &ObjectName) -> bool {
+fn is_expired(state: &BucketState, name: &ObjectName) -> bool {
     name.generation < state.generation || name.end <= state.log_start.0
 }
 
 /// Whether each batch of the orphan above the log start is also in one of the other objects.
-fn is_duplicate<'a>(orphan: &Object, state: &TieredState, others: impl Iterator<Item = &'a Object>) -> bool {
+fn is_duplicate<'a>(orphan: &Object, state: &BucketState, others: impl Iterator<Item = &'a Object>) -> bool {
     let ObjectName { base, end, .. } = orphan.entry.name;
     let overlapping = others.filter(|other| other.entry.name.base < end && base < other.entry.name.end);
     let copies: Vec<&[u8]> = overlapping.flat_map(|other| other.batches_from(base)).map(|batch| batch.bytes).collect();
@@ -44,7 +44,7 @@ impl Tiered {
             decode_snapshot(&content).map_err(|error| violation(ViolationKind::InvalidObject, snapshot, &error))?;
         let mut needed = vec![snapshot.as_str()];
         for (key, partition) in &self.partitions {
-            if let Some(state) = image.tiered(*key) {
+            if let Some(state) = image.bucket_state(*key) {
                 needed.extend(partition.chain_of(state)?.into_iter().map(|id| partition.objects[&id].key.as_str()));
             }
         }

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use odradek_groups::{GroupRequest, GroupResponse, OffsetFetch};
-use odradek_model::{BrokerId, Offset, TieredPhase, Timestamp, TopicIdPartition};
+use odradek_model::{BackupPhase, BrokerId, BucketPhase, Offset, TieredPhase, Timestamp, TopicIdPartition};
 use odradek_records::Batches;
 
 use super::{GROUPS, numbers};
@@ -164,7 +164,7 @@ impl World {
     ) -> Result<Numbers, Violation> {
         let state = self.backup.history.partitions[&key].restored_state();
         let phase = state.map(|state| state.phase);
-        let mut logs = if phase == Some(TieredPhase::Active) {
+        let mut logs = if phase == Some(BucketPhase::Tiered(TieredPhase::Active)) {
             vec![self.fetch_restored_log(key, log_end)?]
         } else {
             let unreadable = || Violation::new(ViolationKind::RestoredRecordMissing, "cannot be read".to_owned());
@@ -182,8 +182,8 @@ impl World {
         let (log, has_transactions) = (logs.swap_remove(0).all, self.topic_name(key) == TRANSACTIONAL);
         let has_checked_keys = state.is_some_and(|state| history.promises_keys(&state));
         let cases = [
-            (Happening::PartitionDownloaded, phase == Some(TieredPhase::Restoring)),
-            (Happening::TieredPartitionRestored, phase == Some(TieredPhase::Active)),
+            (Happening::PartitionDownloaded, phase == Some(BucketPhase::Backup(BackupPhase::Restoring))),
+            (Happening::TieredPartitionRestored, phase == Some(BucketPhase::Tiered(TieredPhase::Active))),
             (Happening::UnprotectedPartitionRestored, history.restored.is_some_and(|restored| !restored.is_protected)),
             (Happening::RecoveryPointChecked, history.promised(point_ms).next().is_some()),
             (Happening::RestoredDeletionChecked, history.promised_start(point_ms) > 0),

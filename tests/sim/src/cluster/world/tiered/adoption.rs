@@ -11,7 +11,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use odradek_disk::{Outage, SimulatedDisk};
 use odradek_metadata::{BrokerSettingsScope, Image, SettingsResource};
-use odradek_model::{ADOPT_STALL_ID, Offset, PARTITION_EPOCH_JUMP, TieredPhase, TieredState, TopicIdPartition, Voter};
+use odradek_model::{ADOPT_STALL_ID, BucketState, Offset, PARTITION_EPOCH_JUMP, TieredPhase, TopicIdPartition, Voter};
 use odradek_partition::Isolation;
 use odradek_records::Batches;
 use odradek_tiering::keys::ParsedKey;
@@ -47,7 +47,7 @@ pub(in crate::cluster::world) struct Adoption {
     /// The content of the bucket at the restore.
     stored: BTreeMap<String, Bytes>,
     /// The partitions that must get the original's chain, with the original's states. `None` before the approval.
-    promised: Option<BTreeMap<TopicIdPartition, TieredState>>,
+    promised: Option<BTreeMap<TopicIdPartition, BucketState>>,
     /// The responses to this module's requests.
     responses: BTreeMap<CallId, Response>,
 }
@@ -81,7 +81,7 @@ impl World {
     fn may_copy_volumes(&self) -> bool {
         let image = &self.newest_image;
         let is_active =
-            |key: TopicIdPartition| image.tiered(key).is_some_and(|state| state.phase == TieredPhase::Active);
+            |key: TopicIdPartition| image.bucket_state(key).is_some_and(|state| state.phase == TieredPhase::Active);
         let has_leader = |key: TopicIdPartition| {
             image.partition(key).and_then(|partition| partition.leader).is_some_and(|id| self.is_as_registered(id))
         };
@@ -181,7 +181,7 @@ impl World {
     fn read_original_records(&mut self, key: TopicIdPartition, end: Offset) -> Result<(), Violation> {
         let (mut position, mut deadline) = (0, self.sim.now + STEP_TIMEOUT_MS);
         loop {
-            let log_start = self.newest_image.tiered(key).map_or(0, |state| state.log_start.0);
+            let log_start = self.newest_image.bucket_state(key).map_or(0, |state| state.log_start.0);
             let from = self.complete_from(key).max(log_start).max(position);
             let next = self.oracle.tiered.partitions[&key].entries_from(from).next();
             let Some(wanted @ Entry { offset, .. }) = next.filter(|next| next.offset < end) else { return Ok(()) };
@@ -249,9 +249,9 @@ impl World {
     }
 
     /// The partitions for which "Adoption" in docs/protocol/tiered-storage.md leads to the original's chain.
-    fn find_promised_chains(&mut self) -> BTreeMap<TopicIdPartition, TieredState> {
+    fn find_promised_chains(&mut self) -> BTreeMap<TopicIdPartition, BucketState> {
         let (stored, mut promised) = (self.tiered.bucket.objects(), BTreeMap::new());
-        let position = |state: &TieredState| (state.tiered_end(), state.generation);
+        let position = |state: &BucketState| (state.tiered_end(), state.generation);
         for (key, restored) in self.tiered_states() {
             let original = self.oracle.tiered.partitions.get(&key).and_then(|partition| partition.state);
             let Some(original) = original.filter(|original| original.objects.is_some()) else { continue };
@@ -275,18 +275,19 @@ impl World {
     fn check_adopted_state(
         &self,
         key: TopicIdPartition,
-        original: &TieredState,
+        original: &BucketState,
         before: &Image,
     ) -> Result<(), Violation> {
         let image = &self.newest_image;
-        let (topic, state) = image.topic_by_id(key.topic).zip(image.tiered(key)).expect("no client deletes topics");
+        let (topic, state) =
+            image.topic_by_id(key.topic).zip(image.bucket_state(key)).expect("no client deletes topics");
         let has_retention =
             [RETENTION, TieredProfile::RETENTION_TIME].into_iter().any(|name| topic.overrides.contains_key(name));
         let highest_start = self.oracle.records.highest_log_start(key).max(original.log_start.0);
         // An adoption may replace records that consumers have read during the conflict. The leader epoch has to
         // show that.
-        let has_new_chain =
-            state.objects.is_some() && before.tiered(key).is_some_and(|old| old.tiered_end() < original.tiered_end());
+        let has_new_chain = state.objects.is_some()
+            && before.bucket_state(key).is_some_and(|old| old.tiered_end() < original.tiered_end());
         let epoch = |image: &Image| image.partition(key).map_or(0, |partition| partition.leader_epoch);
         let (kind, problem) = if state.tiered_end() < original.tiered_end() {
             (ViolationKind::AdoptionIncomplete, "lacks uploaded records")
@@ -339,7 +340,7 @@ impl World {
                 let before = std::mem::replace(&mut self.newest_image, Arc::clone(image));
                 self.trace_changes(&before);
                 for (key, state) in self.tiered_states() {
-                    if before.tiered(key).is_none_or(|earlier| **earlier != state) {
+                    if before.bucket_state(key).is_none_or(|earlier| **earlier != state) {
                         self.sim.trace(|| format!("  tiered: {}: {}", describe_partition(key), describe_state(&state)));
                     }
                 }
@@ -367,7 +368,7 @@ impl World {
             return true;
         };
         let ParsedKey::Object(key, name) = parse_full_key(full_key) else { return false };
-        let Some(state) = image.tiered(key) else {
+        let Some(state) = image.bucket_state(key) else {
             return self.was_live(key, name.id) && !image.is_deleted_tiered_topic(key.topic);
         };
         let has_expired = name.generation < state.generation || name.end <= state.log_start.0;

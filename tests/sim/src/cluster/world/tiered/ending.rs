@@ -6,7 +6,7 @@
 
 use std::collections::BTreeSet;
 
-use odradek_model::{TieredPhase, TieredState, TopicIdPartition};
+use odradek_model::{BucketPhase, BucketState, TieredPhase, TopicIdPartition};
 use odradek_partition::Isolation;
 use odradek_replication_tasks::TieredFacts;
 
@@ -92,7 +92,7 @@ impl World {
     }
 
     /// The replicas of the tiered partitions that have a leader. The run has already checked whether the others may have none.
-    fn tiered_replicas(&self) -> Vec<(usize, TopicIdPartition, TieredState)> {
+    fn tiered_replicas(&self) -> Vec<(usize, TopicIdPartition, BucketState)> {
         let mut replicas = Vec::new();
         for (key, state) in self.tiered_states() {
             if let Some(partition) = self.newest_image.partition(key).filter(|partition| partition.leader.is_some()) {
@@ -170,7 +170,7 @@ impl World {
     }
 
     /// Checks that the bucket, and what the last consumer has read, contain the newest value of each key and no deleted key.
-    fn check_formerly_compacted(&mut self, key: TopicIdPartition, state: &TieredState) {
+    fn check_formerly_compacted(&mut self, key: TopicIdPartition, state: &BucketState) {
         let Some(leader) = self.leader_id(key).filter(|_| self.oracle.records.is_compacted(key)) else { return };
         if self.oracle.records.may_have_lost(key) || self.oracle.tiered.partitions[&key].may_lack_tombstones {
             return self.sim.tally.note(Happening::CompactedChainExcused);
@@ -189,7 +189,7 @@ impl World {
 
 fn find_unfinished_work(
     facts: &TieredFacts,
-    newest: &TieredState,
+    newest: &BucketState,
     is_leader: bool,
     has_lost_objects: bool,
     tiered: &TieredProfile,
@@ -205,7 +205,7 @@ fn find_unfinished_work(
     let has_stale_oldest = newest.objects.is_some_and(|objects| objects.oldest.name.end <= newest.log_start.0);
     Some(if *facts.state != *newest || facts.needs_head || facts.high_watermark < facts.log_end.max(tiered_end) {
         (ViolationKind::ReplicaNotInSync, "lags, or waits for the head")
-    } else if is_leader && !is_active && newest.phase != TieredPhase::Disabled {
+    } else if is_leader && !is_active && newest.phase != BucketPhase::Disabled {
         (ViolationKind::UploadsStuck, "does not complete the switch")
     } else if is_leader && is_active && tiered_end < facts.last_stable_offset {
         (ViolationKind::UploadsStuck, "does not upload or commit its stable records")

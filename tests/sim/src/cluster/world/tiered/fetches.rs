@@ -6,7 +6,7 @@
 
 use std::collections::BTreeSet;
 
-use odradek_model::{Offset, TieredState, Timestamp, TopicIdPartition};
+use odradek_model::{BucketState, Offset, Timestamp, TopicIdPartition};
 use odradek_partition::Isolation;
 use odradek_records::Batches;
 
@@ -22,7 +22,7 @@ use crate::{Happening, Violation, ViolationKind};
 #[derive(Debug)]
 pub(super) struct OpenFetch {
     fetch: ConsumerFetch,
-    state: TieredState,
+    state: BucketState,
     is_remote: bool,
     is_leader: bool,
 }
@@ -32,7 +32,7 @@ pub(super) struct OpenFetch {
 pub(super) struct OpenSearch {
     key: TopicIdPartition,
     timestamp: Timestamp,
-    state: TieredState,
+    state: BucketState,
 }
 
 impl World {
@@ -78,7 +78,7 @@ impl World {
             self.sim
                 .trace(|| format!("{id} tiered: {}: the fetch at {offset} gets {bytes:?}", describe_partition(key)));
         }
-        let Some(generation) = self.newest_image.tiered(key).map(|state| state.generation) else { return };
+        let Some(generation) = self.newest_image.bucket_state(key).map(|state| state.generation) else { return };
         let outcome = match result {
             Ok(fetched) if fetched.preferred_read_replica.is_none() => {
                 let happening = match (fetched.records.is_empty(), open.is_leader) {

@@ -16,14 +16,14 @@ impl World {
     /// The newest committed tiered end, or 0. The objects of a backup do not count, since no replica reads them.
     pub(in crate::cluster::world) fn tiered_end(&self, key: TopicIdPartition) -> Offset {
         self.newest_image
-            .tiered(key)
+            .bucket_state(key)
             .map_or(0, |state| if state.phase.is_backup() { state.log_start.0 } else { state.tiered_end() })
     }
 
     /// The offset from which the bucket and any in-sync replica together must have all records, or 0 for a partition that was
     /// never tiered. That is the log start, unless replicas have deleted more while the partition was an ordinary one.
     pub(in crate::cluster) fn complete_from(&self, key: TopicIdPartition) -> Offset {
-        match self.newest_image.tiered(key) {
+        match self.newest_image.bucket_state(key) {
             Some(state) if self.has_workload(TieredWorkload::Switches) => self.start_after_switches(key, state),
             Some(state) if !state.phase.is_backup() => state.log_start.0,
             _ => 0,
@@ -111,7 +111,7 @@ impl World {
 
     fn find_retention_problem(&self, id: usize, key: TopicIdPartition, start: Offset) -> Option<String> {
         let (machine, facts, newest) =
-            (&self.machines[id], self.tiered_facts(id, key)?, self.newest_image.tiered(key)?);
+            (&self.machines[id], self.tiered_facts(id, key)?, self.newest_image.bucket_state(key)?);
         let may_commit = self.is_current_leader(key, &facts) && facts.state.generation == newest.generation;
         if !may_commit || start <= newest.log_start.0 || machine.disk.is_crashed() || self.has_corrupt_batch(id, key) {
             return None;

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use odradek_log::{DamageKind, LogDamage};
-use odradek_model::{Offset, TieredPhase, TieredState, TopicIdPartition};
+use odradek_model::{BucketState, Offset, TieredPhase, TopicIdPartition};
 
 use crate::cluster::profile::{TieredProfile, TieredWorkload};
 use crate::cluster::world::World;
@@ -21,7 +21,7 @@ impl World {
 
     /// The highest log start that a replica of a switched partition may have. Each replica applies ordinary retention and
     /// DeleteRecords at its own time, but only a committed log start deletes records because of a switch.
-    pub(super) fn start_after_switches(&self, key: TopicIdPartition, state: &TieredState) -> Offset {
+    pub(super) fn start_after_switches(&self, key: TopicIdPartition, state: &BucketState) -> Offset {
         if self.is_beyond_budget(key) || state.phase.is_backup() {
             return self.oracle.records.highest_log_start(key);
         }
@@ -33,8 +33,8 @@ impl World {
     pub(super) fn check_switch(
         &mut self,
         key: TopicIdPartition,
-        earlier: &TieredState,
-        state: &TieredState,
+        earlier: &BucketState,
+        state: &BucketState,
     ) -> Result<(), Violation> {
         if earlier.generation != state.generation {
             self.tiered.switched_at = self.sim.now;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use odradek_log::{AbortedTransaction, ProducerSnapshot};
-use odradek_model::{ObjectName, Offset, ProducerId, TieredObjects, TieredState, TopicIdPartition};
+use odradek_model::{BucketState, ObjectName, Offset, ProducerId, TieredObjects, TopicIdPartition};
 use odradek_partition::{HeadState, Partition};
 use odradek_platform::threads::finished;
 use odradek_replication_tasks::replication::ResponseFuture;
@@ -200,7 +200,7 @@ impl RepairSource for BucketRepairSource {
     fn read(
         &self,
         key: TopicIdPartition,
-        state: Arc<TieredState>,
+        state: Arc<BucketState>,
         offset: Offset,
     ) -> ResponseFuture<'_, Bytes, String> {
         let bucket = &*self.0.bucket;
@@ -227,7 +227,7 @@ impl RepairSource for BucketRepairSource {
 async fn read_batches(
     bucket: &Bucket,
     key: TopicIdPartition,
-    state: &TieredState,
+    state: &BucketState,
     offset: Offset,
 ) -> Result<Bytes, RemoteError> {
     // A segment may begin below the log start, where the bucket manager may have deleted the objects.

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
-use odradek_model::{ObjectEntry, Offset, TieredPhase, TieredState, TopicIdPartition};
+use odradek_model::{BackupPhase, BucketState, ObjectEntry, Offset, TopicIdPartition};
 use odradek_partition::DownloadedObject;
 use odradek_platform::task_set::TaskSet;
 use odradek_platform::threads::{ThreadPool, finished};
@@ -72,12 +72,12 @@ impl Downloads {
     }
 
     /// Returns the replicas that have to download, and reports the first one that cannot. No download may be running.
-    fn scan(&self, replicas: &Replicas) -> Vec<(TopicIdPartition, Arc<TieredState>)> {
+    fn scan(&self, replicas: &Replicas) -> Vec<(TopicIdPartition, Arc<BucketState>)> {
         let (image, mut pending, mut problems) = (replicas.image(), Vec::new(), BTreeMap::new());
         for topic in replicas.topics() {
             for (partition, replica) in (0..).zip(&topic.partitions) {
                 let key = TopicIdPartition { topic: topic.id, partition };
-                let Some(state) = image.tiered(key).filter(|state| state.phase == TieredPhase::Restoring) else {
+                let Some(state) = image.bucket_state(key).filter(|state| state.phase == BackupPhase::Restoring) else {
                     continue;
                 };
                 let replica = replica.as_deref();
@@ -109,7 +109,7 @@ struct Downloader {
 
 impl Downloader {
     /// Retries until the replica needs no more objects. A failing partition keeps its turn, since the restore needs all of them.
-    async fn download(self: Arc<Self>, key: TopicIdPartition, state: Arc<TieredState>) {
+    async fn download(self: Arc<Self>, key: TopicIdPartition, state: Arc<BucketState>) {
         let Some(replica) = self.context.replicas.replica(key) else { return };
         let (back_off, mut wait) = (BackOff::new(&self.context.settings), Duration::ZERO);
         let mut reader = ChainReader::new(&self.context.bucket, &self.budget, key, &state);
@@ -191,7 +191,7 @@ struct ChainReader<'a> {
     bucket: &'a Arc<Bucket>,
     budget: &'a Budget,
     key: TopicIdPartition,
-    state: &'a TieredState,
+    state: &'a BucketState,
     /// The started reads, oldest first. Each set holds one task, and cancels it when it is dropped.
     started: VecDeque<TaskSet<ReadResult>>,
     /// The objects after these, at most 256.
@@ -199,7 +199,7 @@ struct ChainReader<'a> {
 }
 
 impl<'a> ChainReader<'a> {
-    fn new(bucket: &'a Arc<Bucket>, budget: &'a Budget, key: TopicIdPartition, state: &'a TieredState) -> Self {
+    fn new(bucket: &'a Arc<Bucket>, budget: &'a Budget, key: TopicIdPartition, state: &'a BucketState) -> Self {
         Self { bucket, budget, key, state, started: VecDeque::new(), listed: VecDeque::new() }
     }
 
