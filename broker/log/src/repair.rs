@@ -150,6 +150,17 @@ impl Log {
     pub fn start_repair(&mut self, from: Offset, now_ms: Timestamp) -> Result<Option<SegmentRepair>, LogError> {
         self.replace_lost_files()?;
         let mut damage = self.reader().damage();
+        let (start, is_backfill) =
+            (self.local_start().0, damage.iter().all(|damage| damage.kind == DamageKind::NotCopied));
+        if let [empty, next, ..] = &self.segments[..]
+            && is_backfill
+            && empty.size() == 0
+            && (empty.base_offset + 1..next.base_offset).contains(&start)
+        {
+            // The log start has risen into the missing records, and no replica serves those below it.
+            self.split_off_lost_segment(0, start, None)?;
+            self.delete_oldest_segments(1)?;
+        }
         let Some(first) = damage.iter().find(|damage| damage.offsets.end > from) else { return Ok(None) };
         let at = self.segments.partition_point(|segment| segment.base_offset <= first.offsets.start).saturating_sub(1);
         if at + 1 == self.segments.len() {
@@ -161,7 +172,7 @@ impl Log {
         let segment = Arc::clone(&self.segments[at]);
         let (base, end_offset) = (segment.base_offset, self.segments[at + 1].base_offset);
         damage.retain(|damage| damage.offsets.start < end_offset && damage.offsets.end > base);
-        let proof = if !self.may_have_gaps() && self.settings.compaction.is_none() {
+        let proof = if !self.may_have_gaps() && (self.settings.compaction.is_none() || is_backfill) {
             Proof::Offsets
         } else if damage.iter().all(|damage| damage.kind != DamageKind::Outdated) {
             Proof::Bytes(damage.into_iter().map(|damage| damage.offsets).collect())

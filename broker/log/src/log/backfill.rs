@@ -5,6 +5,7 @@
 //! ordinary repair takes them from another replica.
 
 use crate::damage::{DamageKind, LogDamage};
+use crate::damaged_ranges::DamagedRange;
 use crate::error::LogError;
 use crate::file_names::FileKind;
 use crate::log::Log;
@@ -45,8 +46,14 @@ impl Log {
         let ranges = [(offset, offset..base), (base, base.max(offset)..start)];
         let damage = ranges.into_iter().filter(|(_, offsets)| !offsets.is_empty()).map(|(segment, offsets)| {
             let reason = "tiered storage was switched off, and this replica has yet to copy these records".to_owned();
-            LogDamage { file: FileKind::Log.path(&self.dir, segment), offsets, kind: DamageKind::NotCopied, reason }
-                .into()
+            let damage = LogDamage {
+                file: FileKind::Log.path(&self.dir, segment),
+                offsets,
+                kind: DamageKind::NotCopied,
+                reason,
+            };
+            // The repair goes forwards, so the markers of the records that it has copied may still be missing.
+            DamagedRange { damage, undecided_from: offset }
         });
         self.shared.damage.add(&self.shared.directory, damage.collect());
         self.shared.start.store(offset, Ordering::Release);

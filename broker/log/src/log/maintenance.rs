@@ -206,7 +206,7 @@ impl Log {
     /// crash leaves a log that starts later. The epoch checkpoint keeps deleted epochs until the next epoch is
     /// stored; recovery ignores them. After an error, the remaining segments are below the log start, and the next
     /// retention run deletes them.
-    pub(super) fn delete_oldest_segments(&mut self, count: usize) -> Result<DeletedSegments, LogError> {
+    pub(crate) fn delete_oldest_segments(&mut self, count: usize) -> Result<DeletedSegments, LogError> {
         if count == 0 {
             return Ok(DeletedSegments::default());
         }

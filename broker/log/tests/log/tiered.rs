@@ -4,7 +4,7 @@
 use std::path::Path;
 
 use odradek_disk::{Disk, Outage, SimulatedDisk};
-use odradek_log::{EpochEntry, LeaderEpochs, Log, LogSettings, ProducerSnapshot};
+use odradek_log::{EpochEntry, LeaderEpochs, Log, LogSettings, ProducerSnapshot, RewriteProgress};
 use odradek_model::{LocalStart, Offset, ProducerIdAndEpoch};
 
 use crate::harness::{
@@ -144,6 +144,26 @@ fn a_crash_during_a_backfill_keeps_the_later_records_and_hides_no_missing_ones()
             }
         }
     }
+}
+
+#[test]
+fn a_backfill_follows_the_log_start_and_hides_records_whose_markers_may_be_missing() {
+    let ((_disk, mut log), (_other_disk, source)) = (filled(), filled());
+    let (reader, source) = (log.reader(), source.reader());
+    reader.set_remote_offsets(Some(0..END));
+    delete_locally(&mut log, END, NOW_MS).expect("deleted");
+    log.flush().expect("flushed");
+    log.lower_local_start(0).expect("lowered");
+    log.advance_log_start(2).expect("deleted");
+    while let Some(mut repair) = log.start_repair(0, NOW_MS).expect("started") {
+        while let RewriteProgress::NeedsBatch(offset) = repair.run_step().expect("copied") {
+            assert!(repair.patch(&source.read_verified(offset, 1 << 20).expect("read").bytes).expect("written"));
+        }
+        assert!(log.commit_repair(&mut repair).expect("committed"));
+        assert_eq!(reader.aborted_transactions(2, 3).is_err(), reader.is_damaged());
+    }
+    assert!(log.segment_count() > 2, "the repair has had several steps");
+    assert_eq!(reader.size_bytes(), source.bytes_from(2));
 }
 
 #[test]
