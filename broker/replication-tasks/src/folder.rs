@@ -174,6 +174,8 @@ pub struct ReplicaSpec<'a> {
     pub account: Account,
     /// The settings of the topic.
     pub settings: &'a TopicSettings,
+    /// Whether the partition is still leaving tiered storage, although its settings no longer say that it is tiered.
+    pub is_switching_off: bool,
     /// `producer.id.expiration.ms`.
     pub producer_id_expiration_ms: i64,
     /// The metadata of brokers that the replica needs.
@@ -401,6 +403,7 @@ impl ReplicaFolder {
             topic_id: spec.topic_id,
             settings: LogSettings {
                 producer_id_expiration_ms: spec.producer_id_expiration_ms,
+                is_tiered: spec.settings.tiering.is_enabled || spec.is_switching_off,
                 ..LogSettings::new(&simulation::adjusted(spec.settings.clone()))
             },
             had_clean_shutdown: (self.had_clean_shutdown && known != Some(KnownDir::TakenBack))

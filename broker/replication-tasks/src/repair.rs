@@ -81,7 +81,10 @@ pub(crate) async fn run(parts: RepairParts, stopping: CancellationToken) {
         task.refresh();
         let keys = task.repairs.keys();
         for key in &keys {
-            task.advance(*key, &stopping).await;
+            let urgent = if task.repairs.is_backfill(*key) { task.repairs.urgent_keys() } else { Vec::new() };
+            for key in urgent.into_iter().chain([*key]) {
+                task.advance(key, &stopping).await;
+            }
         }
         if !keys.is_empty() {
             task.refresh();
@@ -130,7 +133,7 @@ impl RepairTask {
         }
     }
 
-    /// Executes the actions of one repair until it has to wait.
+    /// Executes the actions of one repair until it has to wait. A backfill gives way to other repairs after each segment.
     async fn advance(&mut self, key: TopicIdPartition, stopping: &CancellationToken) {
         let (mut segment, mut latest_epochs) = (None, BTreeMap::new());
         for step in (0..i64::MAX).take_while(|_| !stopping.is_cancelled()) {
@@ -165,9 +168,15 @@ impl RepairTask {
                 RepairAction::Extend => self.extend(key, &mut latest_epochs, stopping).await,
                 RepairAction::ReplaceLog(epoch) => self.replace_log(key, epoch).await,
             };
+            let gives_way = matches!(outcome, Ok(RepairOutcome::SegmentRepaired))
+                && self.repairs.is_backfill(key)
+                && !self.repairs.urgent_keys().is_empty();
             match outcome {
                 Ok(outcome) => self.repairs.complete(&&*self.parts.replicas, key, outcome),
                 Err(error) => self.repairs.fail(&&*self.parts.replicas, key, &error),
+            }
+            if gives_way {
+                break;
             }
         }
         self.parts.replicas.stalls.lock().finish(key, ReplicaTask::Repair);

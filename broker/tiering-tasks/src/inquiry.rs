@@ -59,7 +59,9 @@ pub(crate) async fn survey(context: &Context, key: TopicIdPartition, survey: &Su
     for answer in answers.iter_mut().filter(|answer| image.broker(answer.broker).is_some_and(|broker| !broker.fenced)) {
         let response = context.peers.read_replica(answer.broker, request.clone(), ANSWER_TIMEOUT).await.ok();
         let current = response.filter(|response| response.tiered_generation >= survey.generation.into());
-        answer.offsets = current.map(|response| response.intact_start..response.log_end);
+        // A replica that is being repaired counts like one that is catching up, since it may soon have all of its offsets.
+        answer.is_electable &= current.as_ref().is_some_and(|response| response.intact_start <= response.log_start);
+        answer.offsets = current.map(|response| response.log_start..response.log_end);
     }
     Some(answers)
 }

@@ -210,6 +210,16 @@ impl Repairs {
         self.entries.keys().copied().collect()
     }
 
+    /// Whether the partition's repair is a backfill, which any tenant can cause for a large log, and which therefore has to give way.
+    pub fn is_backfill(&self, key: TopicIdPartition) -> bool {
+        self.entries.get(&key).is_some_and(|entry| entry.is_backfill)
+    }
+
+    /// The partitions under repair, apart from backfills.
+    pub fn urgent_keys(&self) -> Vec<TopicIdPartition> {
+        self.entries.iter().filter(|(_, entry)| !entry.is_backfill).map(|(key, _)| *key).collect()
+    }
+
     /// Continues a copy that a restart has interrupted, so that its old directory is deleted once the copy is complete.
     pub fn resume_copy(&mut self, broker: &impl LocalReplicas, key: TopicIdPartition) {
         self.add(broker, key, "the log was damaged before the broker started", true);

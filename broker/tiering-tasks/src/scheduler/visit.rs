@@ -304,6 +304,12 @@ impl Scheduler {
                 "uploads are blocked, because {missing}; start the brokers of all its replicas, or restore or \
                  delete these records"
             ))
+        } else if steps.is_backfill_late {
+            Some(format!(
+                "switching tiered storage off waits until the leader has copied the records below offset {} from \
+                 another replica; if a broker is down, start it, or give these records up with `odradek topic trim`",
+                facts.intact_start
+            ))
         } else if let Some(broker) = steps.switch_waits_for {
             Some(format!(
                 "switching tiered storage off waits until the replica on broker {broker} is in sync and has all records \

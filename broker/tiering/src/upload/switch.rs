@@ -34,11 +34,11 @@ pub struct Survey {
 
 impl Survey {
     /// Whether the leader has to ask this other replica. The log start must not rely on a replica that is being added, since a
-    /// cancellation removes it at once. A replica that is out of sync and being removed need not copy anything, so that moving
-    /// the partition away from a lost broker ends the switch.
+    /// cancellation removes it at once. A replica that is being removed need not copy anything, so that moving the partition
+    /// away from a lost broker or a full volume ends the switch.
     pub fn includes(&self, partition: &PartitionImage, broker: BrokerId) -> bool {
         if self.phase == Backfilling {
-            partition.isr.contains(&broker) || !partition.removing.contains(&broker)
+            !partition.removing.contains(&broker)
         } else {
             !partition.adding.contains(&broker)
         }
@@ -70,6 +70,12 @@ pub(super) struct Switch {
     verdict: Option<Result<Offset, BrokerId>>,
 }
 
+impl Switch {
+    fn has_waited(&self, facts: &LeaderFacts<'_>) -> bool {
+        facts.now.millis_since(self.since) >= facts.rules.gap_delay_ms.min(MAX_WAIT_MS)
+    }
+}
+
 impl TieredLeader {
     /// Takes one answer for each replica that the survey includes. Returns whether the switch can go on.
     pub fn conclude_survey(&mut self, survey: &Survey, answers: &[ReplicaAnswer]) -> bool {
@@ -89,6 +95,7 @@ impl TieredLeader {
             Tiered(Backfilling) if self.planted.has(PlantedBug::DisabledBeforeBackfill) => (Disabled, 0),
             // Only a complete leader may ask, since a replica that is added after the question copies this log.
             Tiered(Backfilling) if facts.intact_start > state.log_start.0 => {
+                steps.is_backfill_late = self.enter(facts).has_waited(facts);
                 // Nothing announces that the checkpoints are written.
                 steps.visit_by(Some(facts.now_ms.saturating_add(facts.rules.pause_ms)));
                 return None;
@@ -102,16 +109,21 @@ impl TieredLeader {
         Some(BucketState { phase, version: state.version + 1, ..state.starting_at(LogStart(start)) })
     }
 
+    /// What the leader knows about the current phase.
+    fn enter(&mut self, facts: &LeaderFacts<'_>) -> &Switch {
+        let step = (facts.state.generation, facts.state.phase);
+        self.switch.take_if(|switch| switch.step != step);
+        self.switch.get_or_insert_with(|| Box::new(Switch { step, since: facts.now, verdict: None }))
+    }
+
     /// The result of this phase's survey. Asks for the survey until it has one.
     fn survey(&mut self, start: Offset, facts: &LeaderFacts<'_>, steps: &mut LeaderSteps) -> Option<Offset> {
-        let BucketState { generation, phase, .. } = *facts.state;
-        self.switch.take_if(|switch| switch.step != (generation, phase));
-        let begin = || Box::new(Switch { step: (generation, phase), since: facts.now, verdict: None });
-        let switch = self.switch.get_or_insert_with(begin);
+        let switch = self.enter(facts);
+        let (generation, phase) = switch.step;
         if let Some(Ok(start)) = switch.verdict {
             return Some(start);
         }
-        let has_waited = facts.now.millis_since(switch.since) >= facts.rules.gap_delay_ms.min(MAX_WAIT_MS);
+        let has_waited = switch.has_waited(facts);
         steps.survey = Some(Survey { generation, phase, start, has_waited });
         steps.switch_waits_for = switch.verdict.and_then(Result::err).filter(|_| has_waited && phase == Backfilling);
         None
