@@ -58,6 +58,9 @@ pub(crate) async fn run(replicas: Arc<Replicas>, replication: Arc<Replication>) 
                 pending.push(moved);
             }
         }
+        // A request that always fails must not keep the later directories from being checked.
+        let rotation = usize::from(has_store_failed).min(pending.len());
+        pending.rotate_left(rotation);
         for moved in pending.iter().filter(|_| round == ROUND_OF_WARNING) {
             tracing::warn!(
                 directory = moved.name,

@@ -18,7 +18,7 @@ const MAX_LISTED_KEYS: usize = 1000;
 /// One search reads this number of footers. Each replica, and each deposed leader, adds at most a few objects for an offset.
 const MAX_CANDIDATES: usize = 8;
 /// The lists in which the object of a substitute is looked for. They name 64 GiB of full objects.
-const MAX_SEARCHED_LISTS: usize = 16;
+const MAX_SEARCHED_LISTS: usize = 256;
 
 /// Turns a missing or damaged object into `None`.
 pub(crate) fn if_readable<T>(result: Result<T, RemoteError>) -> Result<Option<T>, RemoteError> {

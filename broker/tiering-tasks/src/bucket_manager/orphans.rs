@@ -73,6 +73,7 @@ impl LiveChain<'_> {
             }
             return self.examine_backup(live, name.end).await;
         }
+        let mut checked = None;
         while offset < name.end {
             let batches = match self.read(name, size, offset).await {
                 Ok(batches) if batches.is_empty() => break,
@@ -86,7 +87,15 @@ impl LiveChain<'_> {
             if offset >= live.name.end {
                 live = self.entry_at(offset).await?;
             }
-            let live_batches = match self.read(live.name, live.size, offset).await {
+            // The comparison finds the batches through the trailer, but consumers need the header too.
+            let (bucket, is_new) = (&self.manager.parts.bucket, checked.replace(live.name) != Some(live.name));
+            let read = async {
+                if is_new {
+                    bucket.with_retries(|| chain::read_footer(bucket, self.key, live.name, live.size)).await?;
+                }
+                self.read(live.name, live.size, offset).await
+            };
+            let live_batches = match read.await {
                 Ok(batches) => batches,
                 Err(error @ RemoteError::Unavailable(_)) => return Err(error),
                 Err(error) => return Ok(Verdict::ChainUnreadable(live.name, error)),
