@@ -537,9 +537,11 @@ impl Fetcher {
             self.complete_request(request.key, request.plan.number, *outcome, now);
         }
         if fetch.session.is_full() {
-            // In a full request the leader has to answer for each partition.
+            // In a full request the leader has to answer for each partition. But if `complete_deferred` has taken a partition out
+            // of the session meanwhile, its answer was ignored. That is no failure, and the next request names it again.
             for request in &fetch.named {
-                if self.is_awaiting(request) {
+                let is_ignored = fetch.session != FetchMetadata::NONE && self.current_request(request.key).is_none();
+                if self.is_awaiting(request) && !is_ignored {
                     self.complete_request(
                         request.key,
                         request.plan.number,

@@ -542,3 +542,16 @@ fn responses_become_smaller_until_a_slow_link_delivers_them_in_time() {
     );
     assert_eq!((0..5).map(|_| fetch(100_000)).last(), Some((request_bytes, true)));
 }
+
+/// Seed 17212 of the simulation of queues: commits stalled for seconds, because such partitions backed off again and again.
+#[test]
+fn a_late_outcome_during_a_full_request_causes_no_back_off() {
+    let mut world = World::new(2, None);
+    let fetch = world.fetch();
+    assert!(fetch.session.is_full());
+    world.fetcher.complete_deferred(key(1, 0), PartitionFetchOutcome::Stale { bytes: 0 });
+    // The answer for partition 0 is ignored, and the leader has really left out partition 1.
+    assert_eq!(fetch.requests_of([key(1, 0)].into_iter(), || &world.fetcher), [None]);
+    world.fetcher.complete_fetch(&fetch, 7, &[], world.now);
+    assert_eq!(world.requested(), [0]);
+}
