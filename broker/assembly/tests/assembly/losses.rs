@@ -278,7 +278,13 @@ async fn elect_after_lost_ends(cuts: &[(usize, usize)]) {
     for (id, task) in starting {
         cluster.brokers[id] = Some(task.await.unwrap().unwrap());
     }
-    cluster.partition(1, "t", 0, |partition| partition.leader_id > 0 && partition.isr_nodes.len() == 2).await;
+    let has_new_leader =
+        |partition: &MetadataResponsePartition| partition.leader_id > 0 && partition.isr_nodes.len() == 2;
+    // Broker 0 stays in the last known ISR until the new leader changes the ISR, which it does when its follower returns.
+    let follower = 3 - cluster.partition(1, "t", 0, has_new_leader).await.leader_id as usize;
+    cluster.kill(follower).await;
+    cluster.restart(follower).await;
+    cluster.partition(follower, "t", 0, has_new_leader).await;
     for offset in 10..15 {
         assert_eq!(write(&cluster, 1, "t", &[3; 1000]).await, offset);
     }
