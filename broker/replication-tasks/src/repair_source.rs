@@ -90,12 +90,9 @@ impl UploadedBatches {
     /// may differ from the log.
     pub(crate) async fn read(&self, image: &Image, key: TopicIdPartition, offset: Offset) -> Result<Bytes, String> {
         let is_uploaded = |state: &&Arc<BucketState>| {
-            state.phase.is_tiered()
-                && state
-                    .objects
-                    .is_some_and(|objects| (objects.oldest.name.base..objects.head.name.end).contains(&offset))
+            state.objects.is_some_and(|objects| (objects.oldest.name.base..objects.head.name.end).contains(&offset))
         };
-        let Some(state) = image.bucket_state(key).filter(is_uploaded).cloned() else { return Ok(Bytes::new()) };
+        let Some(state) = image.tiered(key).filter(is_uploaded).cloned() else { return Ok(Bytes::new()) };
         let source = self.0.get().ok_or_else(|| NO_STORE.to_owned())?;
         let read = tokio::time::timeout(READ_TIMEOUT, source.read(key, state, offset)).await;
         read.unwrap_or_else(|_| Err(format!("the store did not respond within {READ_TIMEOUT:?}")))

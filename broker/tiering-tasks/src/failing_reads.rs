@@ -43,7 +43,7 @@ pub(crate) struct FailingRead {
 #[derive(Debug)]
 pub(crate) struct FailingReads {
     by_partition: BTreeMap<TopicIdPartition, FailingRead>,
-    /// The number of reads that the store has answered, including those of the probe.
+    /// How many read requests the object store has responded to, including the requests that probe the bucket.
     answers: u64,
     /// Failures count once they span ten of the shortest back-offs, which is 5 s by default.
     min_duration_ms: i64,

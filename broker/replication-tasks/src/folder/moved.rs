@@ -70,7 +70,7 @@ impl MovedReplica {
 
     /// The request that has to succeed before the directory is deleted, if its partition is tiered and has objects.
     pub(crate) fn secure_request(&self, image: &Image) -> Option<SecureRequest> {
-        let state = image.bucket_state(self.key).filter(|state| state.phase.is_tiered() && state.objects.is_some())?;
+        let state = image.tiered(self.key).filter(|state| state.objects.is_some())?;
         let offsets = self.first_offset..self.last_batch.map_or(Offset::MAX, |last| last.next_offset());
         Some(SecureRequest { key: self.key, state: Arc::clone(state), offsets, damage_end: self.damage_end, log: None })
     }

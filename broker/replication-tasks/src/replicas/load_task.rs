@@ -21,7 +21,7 @@ impl Replicas {
         let sample = |key| {
             let replica = self.replica(key)?;
             let (traffic, status) = (replica.traffic.take(), replica.status());
-            let is_tiered = image.bucket_state(key).is_some_and(|state| state.phase.is_tiered());
+            let is_tiered = image.tiered(key).is_some();
             let size_bytes = (!is_tiered).then_some(status.size_bytes);
             (traffic.cost() > 0).then_some(ReplicaSample { key, is_leader: status.is_leader, traffic, size_bytes })
         };
