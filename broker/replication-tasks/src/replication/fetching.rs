@@ -11,8 +11,8 @@ use odradek_model::{BrokerEpoch, TopicId, TopicIdPartition};
 use odradek_partition::{FetchPlan, FollowerStep, LeaderFetchResponse, LeaderOffsets, OffsetsPlan};
 use odradek_platform::threads::finished;
 use odradek_replication::{
-    FetchSettings, FetcherId, FetcherRequest, FetcherStep, Lane, PartitionFetchOutcome, PartitionRequest, ReplicaTask,
-    ResponseLoad, SessionError,
+    FetchMetadata, FetchSettings, FetcherId, FetcherRequest, FetcherStep, Lane, PartitionFetchOutcome,
+    PartitionRequest, ReplicaTask, ResponseLoad, SessionError,
 };
 use odradek_wire::messages::{
     EARLIEST_TIMESTAMP, FetchPartition, FetchRequest, FetchResponse, FetchTopic, ForgottenTopic, LATEST_TIMESTAMP,
@@ -186,7 +186,7 @@ impl FetchRound<'_> {
                 Err(outcome) => outcomes.push((request, outcome)),
             }
         }
-        self.apply(responses, &mut outcomes).await;
+        self.apply(responses, fetch.session != FetchMetadata::NONE, &mut outcomes).await;
         let by_key = outcomes.iter().map(|(request, outcome)| (request.key, *outcome));
         let load = ResponseLoad::new(self.id, &self.settings, by_key);
         let now = self.replicas.clock.monotonic();
@@ -341,10 +341,12 @@ impl FetchRound<'_> {
         Ok(ReplicaResponse { replica, request, response, bytes })
     }
 
-    /// Applies the responses, and adds their outcomes.
+    /// Applies the responses, and adds their outcomes. Only a response in the fetch session is not repeated by the leader, so only
+    /// such a response makes a partition leave the session if it turns out late that it was not applied.
     async fn apply(
         &self,
         responses: Vec<ReplicaResponse>,
+        is_in_session: bool,
         outcomes: &mut Vec<(PartitionRequest<FetchPlan>, PartitionFetchOutcome)>,
     ) {
         let bytes: usize = responses.iter().map(|response| response.bytes).sum();
@@ -370,7 +372,9 @@ impl FetchRound<'_> {
                 let fetcher = Arc::clone(self.fetcher);
                 let deferred = move || {
                     let (request, outcome) = work();
-                    fetcher.lock().complete_deferred(request.key, outcome);
+                    if is_in_session {
+                        fetcher.lock().complete_deferred(request.key, outcome);
+                    }
                     (request, outcome)
                 };
                 applying.push((request, bytes, threads.append(deferred)));
