@@ -196,7 +196,7 @@ pub(crate) fn find_batch_end(
 
 /// Whether the batch ends with its last record. A producer can choose a value that gives a part of the batch the
 /// checksum of the whole.
-pub(crate) fn has_all_records(batch: &Batch<'_>) -> bool {
+pub fn has_all_records(batch: &Batch<'_>) -> bool {
     decompressed_size(batch).is_ok()
 }
 

@@ -2,7 +2,7 @@
 //! Turns the batches of a planned upload into an object, whose footer has the state of the log at the object's end.
 
 use bytes::Bytes;
-use odradek_log::{AbortedTransaction, LeaderEpochs, ProducerSnapshot};
+use odradek_log::{AbortedTransaction, LeaderEpochs, ProducerSnapshot, has_all_records};
 use odradek_model::{LeaderEpoch, LogStart, ObjectName, Offset, Planted, Timestamp, TopicIdPartition};
 use odradek_records::Batches;
 
@@ -15,6 +15,10 @@ pub enum DraftError {
     /// A batch is corrupt, or a reader would reject the object.
     #[error(transparent)]
     Format(#[from] FormatError),
+    /// A batch has a valid checksum but a corrupt length, so what follows it may be a part of a record's value
+    /// (docs/protocol/log.md, "Batches inside a value").
+    #[error("the batch at offset {0} lacks some of its records")]
+    Incomplete(Offset),
     /// A batch contradicts the log's leader epochs. No checksum covers either, so one of them is damaged.
     #[error("the batch at offset {offset} has leader epoch {found}, but the log's leader epochs say {expected}")]
     Epoch {
@@ -79,8 +83,11 @@ impl ObjectDraft {
     /// Fails if a batch is corrupt, out of order, or has the wrong leader epoch. The draft must then be dropped.
     pub fn push(&mut self, batches: &[u8]) -> Result<(), DraftError> {
         self.builder.push(batches)?;
-        for header in Batches::new(batches).map_while(Result::ok).map(|batch| batch.header) {
-            let found = header.partition_leader_epoch;
+        for batch in Batches::new(batches).map_while(Result::ok) {
+            let (header, found) = (batch.header, batch.header.partition_leader_epoch);
+            if !has_all_records(&batch) {
+                return Err(DraftError::Incomplete(header.base_offset));
+            }
             if let Some(expected) = self.parts.epochs.epoch_at(header.last_offset()).filter(|epoch| *epoch != found) {
                 return Err(DraftError::Epoch { offset: header.base_offset, found, expected });
             }
@@ -132,6 +139,7 @@ impl ObjectDraft {
 
 #[cfg(test)]
 mod tests {
+    use crc_fast::crc32_iscsi;
     use odradek_log::EpochEntry;
     use odradek_model::TopicId;
     use odradek_records::{BatchBuilder, BatchOptions};
@@ -182,6 +190,16 @@ mod tests {
             assert_eq!((state.end_epoch, state.epochs.len()), (end_epoch, epochs));
             assert_ne!(state.producers, ProducerSnapshot::default().encode());
         }
+    }
+
+    #[test]
+    fn a_shortened_batch_is_not_uploaded_even_if_its_checksum_is_valid() {
+        let mut bytes = batch(2).to_vec();
+        bytes.truncate(bytes.len() - 3);
+        let (length, crc) = (bytes.len() as u32 - 12, crc32_iscsi(&bytes[21..]));
+        bytes[8..12].copy_from_slice(&length.to_be_bytes());
+        bytes[17..21].copy_from_slice(&crc.to_be_bytes());
+        assert!(matches!(draft().push(&bytes), Err(DraftError::Incomplete(10))));
     }
 
     #[test]
