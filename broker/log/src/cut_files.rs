@@ -5,6 +5,7 @@
 //! If several replicas are damaged in different places, these files may contain the only intact copy of a batch.
 
 use crate::damage::{ChecksumMatch, MAGIC, MAGIC_AT, MAX_BATCH_BYTES, find_batch_end, has_all_records};
+use crate::epochs::LeaderEpochCache;
 use crate::error::{AppendError, LogError};
 use crate::file_names::CUT_SUFFIX;
 use crate::log::Log;
@@ -213,11 +214,39 @@ fn unless_damaged<T>(scanned: Result<T, ScanError>) -> Result<Option<T>, DiskErr
     }
 }
 
+/// What a damaged log knows about the end that it has lost.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct LostEnd {
+    /// The leader epoch of the last lost record, or -1 if it is unknown.
+    pub last_epoch: LeaderEpoch,
+    /// The offset after that record, or [`Offset::MAX`] if it is unknown.
+    pub offset: Offset,
+    /// Whether cut files hold bytes of the lost records.
+    pub has_cut_files: bool,
+}
+
 impl Log {
+    /// Describes the end that this log has lost; `None` if there is no trace of one. `end_at_stop` is the log end offset at the last
+    /// stop, if that was clean. Blocks.
+    ///
+    /// # Errors
+    /// Fails if the directory or a file cannot be read.
+    pub fn lost_end(&self, end_at_stop: Option<Offset>) -> Result<Option<LostEnd>, DiskError> {
+        let has_cut_files = !self.reader().list_cut_files()?.is_empty();
+        let cut_epochs = LeaderEpochCache::load_cut(&*self.disk, &self.dir)?;
+        if end_at_stop.is_none() && !has_cut_files && cut_epochs.latest().is_none() {
+            return Ok(None);
+        }
+        let offset = end_at_stop.unwrap_or(Offset::MAX);
+        let last_epoch = cut_epochs.epoch_at(offset - 1).max(self.epochs.epoch_at(offset - 1)).unwrap_or(-1);
+        Ok(Some(LostEnd { last_epoch, offset, has_cut_files }))
+    }
+
     /// Appends those successive batches of any replica that provably continue this log, and returns whether there were any.
     ///
     /// One leader has written all batches of an epoch, so a batch with the log's latest epoch continues it. A later epoch, up to
-    /// `max_epoch`, needs the log's last batch before it in `records`. Batches that compaction has changed are not accepted.
+    /// `max_epoch`, needs the log's last batch before it in `records`, unless the log had this epoch there before it lost its end.
+    /// An earlier epoch than the log had there is a deposed leader's. Batches that compaction has changed are not accepted.
     ///
     /// # Errors
     /// Fails if the log is read-only, or on an I/O error.
@@ -228,6 +257,7 @@ impl Log {
         now_ms: Timestamp,
     ) -> Result<bool, LogError> {
         self.check_writable()?;
+        let cut_epochs = LeaderEpochCache::load_cut(&*self.disk, &self.dir)?;
         let (before, mut is_linked) = (self.end, self.end == self.local_start().0);
         for batch in Batches::new(records).map_while(Result::ok) {
             let (header, latest) = (batch.header, self.epochs.latest());
@@ -236,7 +266,11 @@ impl Log {
                 is_linked = self.epochs.epoch_at(header.last_offset()) == Some(epoch);
                 continue;
             }
-            let has_epoch = latest == Some(epoch) || (is_linked && (latest.unwrap_or(0)..=max_epoch).contains(&epoch));
+            let has_same_past = cut_epochs.epoch_at(self.end - 1) == self.epochs.epoch_at(self.end - 1);
+            let former = cut_epochs.epoch_at(self.end).filter(|_| has_same_past);
+            let may_begin_epoch =
+                (is_linked || former == Some(epoch)) && (latest.unwrap_or(0)..=max_epoch).contains(&epoch);
+            let has_epoch = (latest == Some(epoch) || may_begin_epoch) && former <= Some(epoch);
             if !has_epoch || header.base_offset != self.end || header.record_count <= header.last_offset_delta {
                 break;
             }

@@ -11,7 +11,7 @@
 //! case as corruption, and rebuilds the epochs from all batches.
 
 use crate::checkpoint::{checkpoint_lines, checkpoint_text};
-use crate::file_names::LEADER_EPOCH_CHECKPOINT;
+use crate::file_names::{CUT_EPOCHS, LEADER_EPOCH_CHECKPOINT};
 use odradek_disk::{Disk, DiskError, DiskErrorKind, OpenMode, read_small_file, remove_if_exists, write_file_durably};
 use odradek_model::{LeaderEpoch, Offset};
 use std::ops::Deref;
@@ -127,6 +127,27 @@ impl LeaderEpochCache {
         Ok(Some(Self { epochs: LeaderEpochs::new(entries), needs_store: false, stored }))
     }
 
+    /// The epochs that the log had before it lost its end; empty if it has lost none of them, or if their file is corrupt.
+    pub(crate) fn load_cut(disk: &dyn Disk, dir: &Path) -> Result<LeaderEpochs, DiskError> {
+        match read_small_file(disk, &dir.join(CUT_EPOCHS), MAX_FILE_BYTES) {
+            Ok(bytes) => Ok(LeaderEpochs::new(bytes.and_then(|bytes| Self::parse(&bytes)).unwrap_or_default())),
+            Err(error) if error.kind == DiskErrorKind::TooLarge => Ok(LeaderEpochs::default()),
+            Err(error) => Err(error),
+        }
+    }
+
+    /// Durably keeps these epochs for [`Self::load_cut`], unless an earlier start has kept later ones.
+    pub(crate) fn store_cut(&self, disk: &dyn Disk, dir: &Path) -> Result<(), DiskError> {
+        if Self::load_cut(disk, dir)?.latest() >= self.latest() {
+            return Ok(());
+        }
+        write_file_durably(disk, &dir.join(CUT_EPOCHS), self.text().as_bytes())
+    }
+
+    fn text(&self) -> String {
+        checkpoint_text(self.entries().iter().map(|entry| format!("{} {}", entry.epoch, entry.start_offset)))
+    }
+
     fn parse(bytes: &[u8]) -> Option<Vec<EpochEntry>> {
         let entries = checkpoint_lines(bytes)?
             .map(|line| {
@@ -139,8 +160,7 @@ impl LeaderEpochCache {
 
     /// Writes the file. A first file and appended lines become durable with [`sync`](Self::sync), other changes at once.
     pub(crate) fn store(&mut self, disk: &dyn Disk, dir: &Path) -> Result<(), DiskError> {
-        let lines = self.entries().iter().map(|entry| format!("{} {}", entry.epoch, entry.start_offset));
-        let text = checkpoint_text(lines);
+        let text = self.text();
         let path = dir.join(LEADER_EPOCH_CHECKPOINT);
         self.needs_store = true;
         match self.stored.take() {

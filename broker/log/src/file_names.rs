@@ -13,8 +13,15 @@ pub(crate) const INDEX_CHECKSUM: &str = "index-checksum";
 pub(crate) const REMOVAL_CHECKPOINT: &str = "removal-offset-checkpoint";
 /// Follows the first offset in the name of a file that keeps the damaged end of a log. Kafka ignores it.
 pub(crate) const CUT_SUFFIX: &str = ".log.cut";
+/// The leader epochs that a log had before it lost its end, in the format of their checkpoint. Kafka ignores it.
+pub(crate) const CUT_EPOCHS: &str = "leader-epoch-checkpoint.cut";
 /// Topic id.
 pub(crate) const PARTITION_METADATA: &str = "partition.metadata";
+
+/// Whether the file keeps a part of the end that a log has lost.
+pub(crate) fn is_cut_file(name: &str) -> bool {
+    name.ends_with(CUT_SUFFIX) || name == CUT_EPOCHS
+}
 
 /// No log reaches this offset: it takes 146 years at 10^9 records a second. A file with a higher one in its name is not the
 /// log's, so sums of a base offset and a relative one cannot overflow.

@@ -3,7 +3,7 @@
 
 use crate::aborted::{self, AbortedTransaction};
 use crate::error::{LogError, ReadError};
-use crate::file_names::{CUT_SUFFIX, FileKind};
+use crate::file_names::{FileKind, is_cut_file};
 use crate::index::SegmentIndexes;
 use crate::producers::ProducerStateManager;
 use odradek_disk::{
@@ -74,7 +74,7 @@ pub(crate) fn write_aborted_index(
 
 /// Durably gives the cut files names under which no repair reads them.
 pub(crate) fn retire_cut_files(disk: &dyn Disk, dir: &Path) -> Result<(), DiskError> {
-    for entry in disk.list(dir)?.iter().filter(|entry| entry.name.ends_with(CUT_SUFFIX)) {
+    for entry in disk.list(dir)?.iter().filter(|entry| is_cut_file(&entry.name)) {
         disk.rename(&dir.join(&entry.name), &dir.join(format!("{}.old", entry.name)))?;
         disk.sync_dir(dir)?;
     }

@@ -198,6 +198,9 @@ impl LogLoader<'_> {
             let is_missing = self.expected.is_some_and(|expected| expected.existed);
             report.damage = is_missing.then(|| format!("the log is missing, from {:020}.log on", self.log_start));
             self.update_damage_marker(&files, &mut report)?;
+            if report.damage.is_some() {
+                self.keep_cut_epochs(&files, self.log_start)?;
+            }
             return Ok(Attempt::Loaded(Box::new(self.create_empty_log(files, report)?)));
         }
 
@@ -248,6 +251,9 @@ impl LogLoader<'_> {
         report.damage = self.find_lost_tail(&files, &valid, &report);
         // Write the marker before truncating: the remaining log may look intact.
         self.update_damage_marker(&files, &mut report)?;
+        if report.damage.is_some() {
+            self.keep_cut_epochs(&files, valid.active.end_offset)?;
+        }
         self.truncate_tail(&files, &valid, &mut report)?;
         progress.set_done(total);
         Ok(Attempt::Loaded(Box::new(self.complete(files, state, valid, report, on_progress)?)))

@@ -224,14 +224,21 @@ impl PartitionImage {
     }
 
     /// Whether a partition with several replicas has no leader because each log that may have been complete is listed as lost.
-    /// The controller then elects no leader by itself, and the lost replicas recover their ends (docs/protocol/log.md, "Ends
-    /// that were cut off").
+    /// The controller then elects no leader by itself, and the lost replicas recover their ends at once (docs/protocol/log.md,
+    /// "Ends that were cut off").
     pub fn has_lost_all_ends(&self) -> bool {
         let is_lost = |broker: &BrokerId| self.lost_logs.contains(broker);
         let has_lost_candidates = self.elr.is_empty()
             && !self.last_known_isr.is_empty()
             && self.last_known_isr.iter().all(|replica| is_lost(&replica.broker));
         self.leader.is_none() && self.replicas.len() > 1 && (has_lost_candidates || self.replicas.iter().all(is_lost))
+    }
+
+    /// Whether a partition with several replicas has no leader, and a log that may have been complete is listed as lost. The
+    /// most advanced log can then be on any replica, or in the cut files of a lost one.
+    pub fn has_lost_candidate(&self) -> bool {
+        let is_any_lost = self.last_known_isr.iter().any(|replica| self.lost_logs.contains(&replica.broker));
+        (self.leader.is_none() && self.replicas.len() > 1 && is_any_lost) || self.has_lost_all_ends()
     }
 
     /// Whether a reassignment is in progress.

@@ -26,7 +26,7 @@ use std::sync::Arc;
 
 use odradek_log::{CompletedFlush, FlushError, FlushHandle, LogError, ProducerDescription};
 use odradek_model::{
-    BrokerId, BucketState, LeaderEpoch, LocalStart, MonotonicTime, NamedPartition, Offset, PartitionEpoch,
+    BrokerId, BucketState, EndRecovery, LeaderEpoch, LocalStart, MonotonicTime, NamedPartition, Offset, PartitionEpoch,
     ProducerIdAndEpoch, Timestamp, TopicPartition, TopicSettings,
 };
 
@@ -176,8 +176,10 @@ pub struct Partition {
     log: LogSlot,
     /// Whether [`FollowerStep::AwaitWrite`](crate::FollowerStep::AwaitWrite) was returned.
     awaits_log: bool,
-    /// See [`Self::lost_log_end`]; 0 for none.
-    lost_log_end: Offset,
+    /// See [`Self::lost_log_end`].
+    lost_log_end: Option<(LeaderEpoch, Offset)>,
+    /// See [`Self::end_recovery`].
+    end_recovery: Option<EndRecovery>,
     /// Batches of the leader that no job writes yet, in the order of the log.
     queue: Vec<QueuedBatch>,
     /// Producers whose transactions include the partition, and batches that wait for such a confirmation.
@@ -270,7 +272,8 @@ impl Partition {
             planted: Planted::default(),
             log: LogSlot::new(log),
             awaits_log: false,
-            lost_log_end: 0,
+            lost_log_end: None,
+            end_recovery: None,
             queue: Vec::new(),
             transactions: Transactions::default(),
             refusals: Refusals::default(),
@@ -342,14 +345,25 @@ impl Partition {
         if epoch < 0 { None } else { self.log.epoch_end_offset(epoch) }
     }
 
-    /// Notes that the log is known to have ended exactly at `offset` before it lost its last records.
-    pub fn set_lost_log_end(&mut self, offset: Offset) {
-        self.lost_log_end = offset;
+    /// Notes that the log has lost its last records.
+    pub fn set_lost_end(&mut self, end: odradek_log::LostEnd) {
+        self.lost_log_end = Some((end.last_epoch, end.offset));
+        self.end_recovery = end.has_cut_files.then_some(EndRecovery::Running);
     }
 
-    /// Where the log ended before it lost its last records, if that is known. It applies until the partition has a leader again.
-    pub fn lost_log_end(&self) -> Option<Offset> {
-        (self.lost_log_end > 0 && self.leader_epoch() < 0).then_some(self.lost_log_end)
+    /// The leader epoch and the offset of [`Self::set_lost_end`]. They apply until the partition has a leader again.
+    pub fn lost_log_end(&self) -> Option<(LeaderEpoch, Offset)> {
+        self.lost_log_end.filter(|_| self.leader_epoch() < 0)
+    }
+
+    /// How far the log has recovered its end from its cut files; `None` if it has none, or has been repaired since.
+    pub fn end_recovery(&self) -> Option<EndRecovery> {
+        self.end_recovery
+    }
+
+    /// Records the progress of the repair, if the log has cut files.
+    pub fn update_end_recovery(&mut self, progress: Option<EndRecovery>) {
+        self.end_recovery = self.end_recovery.and(progress);
     }
 
     /// Records below this offset survive a loss of power.

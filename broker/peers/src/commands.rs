@@ -14,7 +14,9 @@ use odradek_metadata::{
     ProposedReplica, RegisterBroker, RegisterBrokerError, ReplicaLog, ReplicaLogEnd, StaleHeartbeat, StopReason,
     StopVerdict,
 };
-use odradek_model::{BrokerEpoch, BrokerId, ClusterId, DirectoryId, LogPosition, TopicId, TopicIdPartition, TopicName};
+use odradek_model::{
+    BrokerEpoch, BrokerId, ClusterId, DirectoryId, EndRecovery, LogPosition, TopicId, TopicIdPartition, TopicName,
+};
 use odradek_wire::private::{
     AffectedPartitionState, AllocateProducerIdsRequest, AllocateProducerIdsResponse, AlterPartitionRequest,
     AlterPartitionResponse, AlteredPartitionState, BrokerEndpoint, BrokerHeartbeatRequest, BrokerHeartbeatResponse,
@@ -158,6 +160,14 @@ pub(crate) fn heartbeat_request(heartbeat: &Heartbeat) -> BrokerHeartbeatRequest
         log_start: log.log_start,
         high_watermark: log.high_watermark,
         earlier_epochs: log.earlier_epochs.iter().map(earlier).collect(),
+        former_epoch: log.former_end.map_or(0, |end| end.last_epoch),
+        former_end: log.former_end.map_or(0, |end| end.offset),
+        end_recovery: match log.end_recovery {
+            None => 0,
+            Some(EndRecovery::Running) => 1,
+            Some(EndRecovery::Waiting) => 2,
+            Some(EndRecovery::Finished) => 3,
+        },
     };
     BrokerHeartbeatRequest {
         broker_id: heartbeat.broker_id.0,
@@ -204,6 +214,14 @@ pub fn decode_heartbeat_request(request: &BrokerHeartbeatRequest) -> Heartbeat {
             log_start: log.log_start,
             high_watermark: log.high_watermark,
             earlier_epochs: log.earlier_epochs.iter().take(ReplicaLog::MAX_EARLIER_EPOCHS).map(earlier).collect(),
+            former_end: (log.former_end > 0)
+                .then_some(ReplicaLogEnd { last_epoch: log.former_epoch, offset: log.former_end }),
+            end_recovery: match log.end_recovery {
+                0 => None,
+                1 => Some(EndRecovery::Running),
+                3 => Some(EndRecovery::Finished),
+                _ => Some(EndRecovery::Waiting),
+            },
         },
     };
     Heartbeat {

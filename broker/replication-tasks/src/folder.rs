@@ -5,6 +5,7 @@
 //! deleted partitions. All its operations block. It must not depend on the wire protocol.
 mod check;
 mod checkpoint_updates;
+mod lost_end;
 mod metadata_at_start;
 mod moved;
 mod partition_dirs;
@@ -39,6 +40,7 @@ use parking_lot::Mutex;
 use uuid::Uuid;
 
 pub use self::check::{Consequence, Finding, FolderCheck};
+use self::lost_end::find_lost_end;
 pub use self::moved::{MovedReplica, MovedStep};
 use self::partition_dirs::KnownDir;
 pub use self::set_aside::{SetAsideDirectory, delete_set_aside, list_set_aside, set_aside_name};
@@ -420,6 +422,7 @@ impl ReplicaFolder {
         };
         let opened = self.open_log(options, is_identified, now_ms, recovery);
         let (mut log, report) = opened.inspect_err(|_| self.note_committed_epoch(spec, high_watermark))?;
+        let lost_end = find_lost_end(&log, &report, spec.is_lost, end_at_stop)?;
         self.committed_epochs.lock().remove(&at);
         if self.planted.has(PlantedBug::DamageForgotten) {
             self.clear_damage_marker(&at)?;
@@ -438,8 +441,8 @@ impl ReplicaFolder {
         let id = NamedPartition { id: spec.topic_id, topic_partition: at };
         let (local, settings) = (spec.local.clone(), PartitionSettings::new(spec.settings));
         let mut partition = Partition::new(id, local, settings, log, high_watermark);
-        if let Some(end) = end_at_stop.filter(|end| report.damage.is_some() && *end > report.log_end_offset) {
-            partition.set_lost_log_end(end);
+        if let Some(end) = lost_end {
+            partition.set_lost_end(end);
         }
         Ok(OpenedLog { partition, report, has_stale_checkpoint })
     }

@@ -8,6 +8,7 @@
 //! In a loop, the caller calls [`ReplicaRepair::next_step`], executes the step, and passes the result to
 //! [`ReplicaRepair::complete`].
 
+mod lost_end;
 mod state;
 #[cfg(test)]
 mod tests;
@@ -31,9 +32,6 @@ const MAX_HOPELESS_BACKOFF_MS: i64 = 3_600_000;
 /// How long the records must be unreadable on other replicas before they count as lost. A damaged range can include intact
 /// batches, which its replica serves again after its own repair. That repair starts within two heartbeats.
 const LOSS_CONFIRMATION_MS: i64 = 5_000;
-/// How long after its last growth a log with a lost end counts as recovered. An unclean election compares the log ends that the
-/// brokers have reported, and this time covers two heartbeats.
-const END_REPORT_MS: i64 = 5_000;
 
 /// The condition of a replica's log.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -59,6 +57,8 @@ pub struct RepairFacts<'a> {
     pub condition: LogCondition,
     /// The number of damaged ranges in the log.
     pub damaged_ranges: usize,
+    /// Whether a start has cut the log at damage, and has kept the removed bytes.
+    pub has_cut_files: bool,
     /// The first offset on this volume.
     pub log_start: Offset,
     /// The first damaged offset from the log start on.
@@ -239,7 +239,7 @@ enum Phase {
     },
     /// The log is intact, and the replica has not joined the ISR yet.
     CatchingUp,
-    /// All replicas that may have been complete have lost the end of their logs.
+    /// The partition has no leader, and the log recovers its end from the cut files and the other replicas.
     Extending,
 }
 
@@ -301,8 +301,8 @@ pub struct ReplicaRepair {
     attempt: Attempt,
     backoff_ms: i64,
     is_copying: bool,
-    /// When [`RepairStep::Extend`] has last appended batches.
-    extended_at: Option<MonotonicTime>,
+    /// Since when a lost log has waited for an election without growing, and in which circumstances.
+    awaits_election: Option<(MonotonicTime, Circumstances)>,
 }
 
 impl ReplicaRepair {
@@ -317,7 +317,7 @@ impl ReplicaRepair {
             attempt: Attempt::default(),
             backoff_ms: MIN_BACKOFF_MS,
             is_copying: false,
-            extended_at: None,
+            awaits_election: None,
         }
     }
 
@@ -437,31 +437,6 @@ impl ReplicaRepair {
         }
     }
 
-    fn catch_up(&mut self, facts: &RepairFacts<'_>, now: MonotonicTime) -> RepairStep {
-        let is_sole = facts.partition.replicas.len() == 1;
-        // Alone in the ISR, the replica may have won an unclean election with a part of the log.
-        let has_rejoined = facts.is_in_sync() && (facts.partition.isr.len() > 1 || is_sole);
-        if has_rejoined || !self.is_copying {
-            return RepairStep::Done;
-        }
-        // The controller compares the logs of lost replicas with the others, so they must not change while it can elect one.
-        if facts.is_lost() && facts.partition.has_lost_all_ends() {
-            if self.is_backing_off(facts, now) {
-                return RepairStep::Wait;
-            }
-            self.phase = Phase::Extending;
-            return RepairStep::Extend;
-        }
-        let obstacle = facts.absent_replica().map_or(RepairObstacle::NoLeader, RepairObstacle::EndUnreachable);
-        (self.phase, self.obstacle) = (Phase::CatchingUp, Some(obstacle));
-        self.state = match facts.partition.leader {
-            Some(_) => RepairState::Copying,
-            None if is_sole => RepairState::NoIntactCopy,
-            None => RepairState::Waiting,
-        };
-        RepairStep::Wait
-    }
-
     fn is_backing_off(&self, facts: &RepairFacts<'_>, now: MonotonicTime) -> bool {
         matches!(&self.phase, Phase::BackingOff { until, seen } if now < *until && *seen == circumstances(facts))
     }
@@ -487,7 +462,7 @@ impl ReplicaRepair {
             }
             (Phase::Extending, RepairOutcome::Progress) => {
                 (self.phase, self.state, self.backoff_ms) = (Phase::Extending, RepairState::Repairing, MIN_BACKOFF_MS);
-                self.extended_at = Some(now);
+                self.awaits_election = Some((now, circumstances(facts)));
             }
             (Phase::Extending, RepairOutcome::SourceLacks) => self.end_extension(facts.absent_replica(), facts, now),
             (Phase::Extending, RepairOutcome::SourceSilent(source)) => self.end_extension(Some(source), facts, now),
@@ -549,19 +524,6 @@ impl ReplicaRepair {
             // The log has changed during the attempt, or is not flushed yet.
             _ if self.backoff_ms < MAX_BACKOFF_MS => self.back_off(self.state, facts, now),
             _ => self.wait_for(RepairObstacle::Volume, facts, now),
-        }
-    }
-
-    /// Ends an attempt in which no replica has continued the log. The administrator is asked for an election only if no replica
-    /// is `silent`, and once the controller knows the new end of this log.
-    fn end_extension(&mut self, silent: Option<BrokerId>, facts: &RepairFacts<'_>, now: MonotonicTime) {
-        if let Some(silent) = silent {
-            self.wait_for(RepairObstacle::EndUnreachable(silent), facts, now);
-        } else if self.extended_at.is_some_and(|at| now.millis_since(at) < END_REPORT_MS) {
-            self.backoff_ms = MIN_BACKOFF_MS;
-            self.back_off(RepairState::Repairing, facts, now);
-        } else {
-            self.wait_for(RepairObstacle::AllEndsLost, facts, now);
         }
     }
 

@@ -16,6 +16,7 @@ pub fn replica_log(partition: &Partition) -> ReplicaLog {
         (offset > log_start).then_some(ReplicaLogEnd { last_epoch, offset })
     };
     let earlier_epochs = std::iter::successors(previous(&end), previous).take(ReplicaLog::MAX_EARLIER_EPOCHS).collect();
-    let high_watermark = partition.lost_log_end().unwrap_or(partition.high_watermark());
-    ReplicaLog { end, log_start, high_watermark, earlier_epochs }
+    let former_end = partition.lost_log_end().map(|(last_epoch, offset)| ReplicaLogEnd { last_epoch, offset });
+    let (high_watermark, end_recovery) = (partition.high_watermark(), partition.end_recovery());
+    ReplicaLog { end, log_start, high_watermark, earlier_epochs, former_end, end_recovery }
 }

@@ -204,9 +204,9 @@ pub(crate) fn elect_leaders_code(error: &ElectLeadersError) -> ErrorCode {
         ElectLeadersError::UnknownTopic | ElectLeadersError::UnknownPartition => ErrorCode::UnknownTopicOrPartition,
         ElectLeadersError::NotNeeded => ErrorCode::ElectionNotNeeded,
         ElectLeadersError::PreferredLeaderNotAvailable(_) => ErrorCode::PreferredLeaderNotAvailable,
-        ElectLeadersError::EligibleLeadersNotAvailable | ElectLeadersError::LogNotReported(_) => {
-            ErrorCode::EligibleLeadersNotAvailable
-        }
+        ElectLeadersError::EligibleLeadersNotAvailable
+        | ElectLeadersError::LogNotReported(_)
+        | ElectLeadersError::EndNotRecovered(_) => ErrorCode::EligibleLeadersNotAvailable,
         ElectLeadersError::TooMany => ErrorCode::RequestTimedOut,
     }
 }

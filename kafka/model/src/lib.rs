@@ -10,6 +10,7 @@ mod account;
 mod allowances;
 mod broker_settings;
 mod coordinator_kind;
+mod end_recovery;
 mod format;
 mod identity;
 mod offset_reset;
@@ -36,6 +37,7 @@ pub use broker_settings::{
 pub use coordinator_kind::{
     CoordinatorKind, MANAGED_REPLICATION_FACTOR, MANAGED_TOPICS, OFFSETS_TOPIC, SHARE_STATE_TOPIC, TRANSACTIONS_TOPIC,
 };
+pub use end_recovery::EndRecovery;
 pub use format::{FORMAT_VERSION, OtherFormat, check_format};
 pub use identity::{
     BrokerId, ClusterId, ClusterIdError, DirectoryId, NamedPartition, TopicId, TopicIdPartition, TopicPartition,

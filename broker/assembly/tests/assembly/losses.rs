@@ -252,13 +252,27 @@ async fn until_advice(cluster: &Cluster, brokers: &[usize], advice: &str) {
     }
 }
 
+/// What has happened between the fall of a deposed leader and the damage.
+#[derive(Clone, Copy, PartialEq, Debug)]
+enum History {
+    /// The new leader has changed the ISR, so the deposed leader has left the last known ISR. Then all brokers were killed.
+    ChangedIsr,
+    /// The deposed leader is still a candidate, and all brokers were killed.
+    Killed,
+    /// The deposed leader is still a candidate, and the others have stopped cleanly. So they know that their logs ended at
+    /// offset 15, which the deposed leader's log exceeds.
+    Stopped,
+}
+
 /// Broker 0 is a deposed leader with records that were never committed. The brokers lose their ends at these offsets, and
 /// the administrator follows their advice.
-async fn elect_after_lost_ends(cuts: &[(usize, usize)]) {
+async fn elect_after_lost_ends(history: History, cuts: &[(usize, usize)]) {
     let mut cluster = Cluster::start_with(&[("unclean.recovery.timeout.ms", "2000")]).await;
     cluster.controller().await;
     cluster.three_voters().await;
-    create_on(&mut cluster.client(0).await, "t", &[0, 1, 2], &[("min.insync.replicas", "2")]).await;
+    // After a clean stop, a start checks only the batches after the last index entry.
+    let settings = [("min.insync.replicas", "2"), ("index.interval.bytes", "1000000")];
+    create_on(&mut cluster.client(0).await, "t", &[0, 1, 2], &settings).await;
     for offset in 0..10 {
         assert_eq!(write(&cluster, 0, "t", &[1; 1000]).await, offset);
     }
@@ -282,19 +296,28 @@ async fn elect_after_lost_ends(cuts: &[(usize, usize)]) {
         |partition: &MetadataResponsePartition| partition.leader_id > 0 && partition.isr_nodes.len() == 2;
     // Broker 0 stays in the last known ISR until the new leader changes the ISR, which it does when its follower returns.
     let follower = 3 - cluster.partition(1, "t", 0, has_new_leader).await.leader_id as usize;
-    cluster.kill(follower).await;
-    cluster.restart(follower).await;
-    cluster.partition(follower, "t", 0, has_new_leader).await;
+    if history == History::ChangedIsr {
+        cluster.kill(follower).await;
+        cluster.restart(follower).await;
+        cluster.partition(follower, "t", 0, has_new_leader).await;
+    }
     for offset in 10..15 {
         assert_eq!(write(&cluster, 1, "t", &[3; 1000]).await, offset);
+    }
+    if history == History::Stopped {
+        for broker in cluster.brokers.iter_mut().filter_map(Option::take) {
+            broker.shutdown_without_handover().await;
+        }
     }
     cluster.kill_all().await;
 
     let segments = [0, 1, 2].map(|id: usize| cluster.configs[id].data_folder.join("t-0/00000000000000000000.log"));
     let acknowledged = std::fs::read(&segments[1]).unwrap();
+    // A start checks only the headers of fsynced batches, so the damage is then in the magic byte instead of the value.
+    let position = if history == History::Stopped { 16 } else { 500 };
     for (id, offset) in cuts {
         let mut bytes = std::fs::read(&segments[*id]).unwrap();
-        bytes[offset * acknowledged.len() / 15 + 500] ^= 1;
+        bytes[offset * acknowledged.len() / 15 + position] ^= 1;
         std::fs::write(&segments[*id], bytes).unwrap();
     }
     cluster.start_all().await;
@@ -324,12 +347,27 @@ async fn elect_after_lost_ends(cuts: &[(usize, usize)]) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_election_after_all_ends_were_lost_passes_over_a_deposed_leader() {
-    elect_after_lost_ends(&[(0, 12), (1, 3), (2, 6)]).await;
+    elect_after_lost_ends(History::ChangedIsr, &[(0, 12), (1, 3), (2, 6)]).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_election_after_all_in_sync_ends_were_lost_passes_over_an_intact_deposed_leader() {
-    elect_after_lost_ends(&[(1, 3), (2, 6)]).await;
+    elect_after_lost_ends(History::ChangedIsr, &[(1, 3), (2, 6)]).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn ends_are_recovered_although_an_intact_deposed_leader_is_still_a_candidate() {
+    elect_after_lost_ends(History::Killed, &[(1, 3), (2, 6)]).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_batches_of_a_later_epoch_are_recovered_although_only_a_deposed_leader_has_their_predecessor() {
+    elect_after_lost_ends(History::Stopped, &[(1, 9), (2, 9)]).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_deposed_leader_is_not_elected_because_its_log_is_as_long_as_the_lost_ones() {
+    elect_after_lost_ends(History::Stopped, &[(1, 3), (2, 6)]).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

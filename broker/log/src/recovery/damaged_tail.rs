@@ -95,6 +95,23 @@ impl LogLoader<'_> {
         }
     }
 
+    /// Keeps the leader epochs of a damaged log if some of them begin after its new `end`. They show which batches continue the
+    /// log, and which other logs belong to deposed leaders.
+    pub(super) fn keep_cut_epochs(&self, files: &ListedFiles, end: Offset) -> Result<(), DiskError> {
+        let Some(epochs) = self.load_epochs(files)? else { return Ok(()) };
+        if epochs.entries().last().is_none_or(|last| last.start_offset < end) {
+            return Ok(());
+        }
+        match epochs.store_cut(self.disk, self.dir) {
+            // The broker has to start, even on a full volume.
+            Err(error) if error.is_no_space() => {
+                tracing::error!(%error, "no space to keep the leader epochs of a damaged log; discarding them");
+                Ok(())
+            }
+            stored => stored,
+        }
+    }
+
     /// Keeps the bytes after the last valid batch, and the later segments, under other names.
     pub(super) fn keep_cut_bytes(&self, files: &ListedFiles, valid: &ValidLog) -> Result<(), DiskError> {
         let (from, to) = (valid.active.valid_bytes, files.sizes[&valid.active_base]);

@@ -4,7 +4,7 @@
 use crate::damage;
 use crate::damaged_ranges::{DAMAGED_SEGMENTS, DamagedRange, read_damaged_segments};
 use crate::error::LogError;
-use crate::file_names::{CUT_SUFFIX, FileKind, LEADER_EPOCH_CHECKPOINT, REMOVAL_CHECKPOINT, parse_swap};
+use crate::file_names::{FileKind, LEADER_EPOCH_CHECKPOINT, REMOVAL_CHECKPOINT, is_cut_file, parse_swap};
 use crate::planted::PlantedBug;
 use crate::recovery::LogLoader;
 use crate::seals::{SEALS, SegmentSeal, StoredSeals};
@@ -106,7 +106,7 @@ impl LogLoader<'_> {
         files.had_failed_sync = has(FAILED_SYNC_MARKER);
         files.was_truncating = has(TRUNCATION_MARKER);
         files.was_damaged = has(damage::MARKER);
-        files.has_cut_files = entries.iter().any(|entry| entry.name.ends_with(CUT_SUFFIX));
+        files.has_cut_files = entries.iter().any(|entry| is_cut_file(&entry.name));
         files.has_epoch_checkpoint = has(LEADER_EPOCH_CHECKPOINT);
         files.has_removal_checkpoint = has(REMOVAL_CHECKPOINT);
         if has(SEALS) {

@@ -360,8 +360,7 @@ impl ActiveController {
     ) -> Decision<ControllerReply> {
         let inner = command.without_account();
         if let ControllerCommand::ElectLeaders(command) = inner {
-            let topic_defaults = self.image.topic_defaults(&self.settings.topic_defaults, None);
-            let settings = ControllerSettings { topic_defaults, ..self.settings.clone() };
+            let settings = self.settings_in_force();
             let decision = elect_leaders::decide(&self.image, &settings, Some(&self.log_reports), command);
             return decision.map(ControllerReply::ElectLeaders);
         }
@@ -381,12 +380,28 @@ impl ActiveController {
     fn recover_partitions(&mut self, heartbeat: &Heartbeat, now: MonotonicMs, effects: &mut Vec<ControllerEffect>) {
         let timeout_ms = self.settings.unclean_recovery_timeout_ms;
         let reported = self.log_reports.add(&self.image, heartbeat, timeout_ms, now);
-        let (records, recovered) = unclean_recovery::decide(&self.image, &self.settings, &reported);
+        if reported.is_empty() {
+            return;
+        }
+        let settings = self.settings_in_force();
+        let (records, recovered) = unclean_recovery::decide(&self.image, &settings, &reported);
         self.unclean_elections += recovered.len();
         self.append(records, effects);
         if !recovered.is_empty() {
             self.reply_when_committed(ControllerEffect::Recovered(recovered));
         }
+        let keys = reported.iter().map(|logs| logs.key);
+        let records = elect_leaders::elect_where_permitted(&self.image, &settings, &self.log_reports, keys);
+        let elected = unclean_elections::find(&self.image, &records);
+        unclean_elections::log(&elected);
+        self.unclean_elections += elected.len();
+        self.append(records, effects);
+    }
+
+    /// The settings, with the defaults for topics that were changed while the cluster was running.
+    fn settings_in_force(&self) -> ControllerSettings {
+        let topic_defaults = self.image.topic_defaults(&self.settings.topic_defaults, None);
+        ControllerSettings { topic_defaults, ..self.settings.clone() }
     }
 
     fn append(&mut self, records: Vec<Record>, effects: &mut Vec<ControllerEffect>) {

@@ -4,10 +4,11 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use odradek_model::{BrokerId, TopicIdPartition};
+use odradek_model::{BrokerId, EndRecovery, TopicIdPartition};
 use thiserror::Error;
 
 use super::log_reports::LogReports;
+use super::min_isr::TopicElectionSettings;
 use super::partition_change::{Election, PartitionChange};
 use super::partition_updates::{MAX_CHANGES, is_active};
 use super::{ControllerSettings, Decision};
@@ -53,6 +54,9 @@ pub enum ElectLeadersError {
     /// The logs have to be compared, and this broker's report is missing (`ELIGIBLE_LEADERS_NOT_AVAILABLE`, 83).
     #[error("broker {0} has not reported where its log ends; repeat the request in a few seconds")]
     LogNotReported(BrokerId),
+    /// This broker's log may still grow by acknowledged records (`ELIGIBLE_LEADERS_NOT_AVAILABLE`, 83).
+    #[error("broker {0} is still recovering the end of its damaged log; repeat the request in a few seconds")]
+    EndNotRecovered(BrokerId),
     /// More partitions than one decision may change: repeat the request for the rest (`REQUEST_TIMED_OUT`, 7).
     #[error("more than {MAX_CHANGES} partitions need an election; repeat the request for the rest")]
     TooMany,
@@ -99,6 +103,23 @@ pub(super) fn decide(
     Decision { records, reply }
 }
 
+/// The unclean elections that topics permit by their settings, and that have waited for the reports about these partitions.
+pub(super) fn elect_where_permitted(
+    image: &Image,
+    settings: &ControllerSettings,
+    reports: &LogReports,
+    keys: impl Iterator<Item = TopicIdPartition>,
+) -> Vec<Record> {
+    let is_permitted = |key: &TopicIdPartition| {
+        image.topic_by_id(key.topic).zip(image.partition(*key)).is_some_and(|(topic, partition)| {
+            partition.has_lost_candidate()
+                && TopicElectionSettings::of(topic, &settings.topic_defaults).unclean_leader_election
+        })
+    };
+    let elect = |key| elect(image, settings, Some(reports), ElectionKind::Unclean, key).ok();
+    keys.filter(is_permitted).filter_map(elect).take(MAX_CHANGES).collect()
+}
+
 fn name_of<P>((key, topic, _): (TopicIdPartition, &Arc<TopicImage>, P)) -> (String, i32) {
     (topic.name.to_string(), key.partition)
 }
@@ -129,7 +150,7 @@ fn elect(
         None => Vec::new(),
     };
     let mut change = PartitionChange::new(settings, topic, key, partition);
-    change.election = election;
+    (change.election, change.awaits_reports) = (election, false);
     match change.build(|broker| is_active(image, broker) && !behind.contains(&broker)) {
         Some(record) if matches!(&record.body, RecordBody::Partition(next) if next.leader >= 0) => Ok(record),
         _ => Err(unavailable),
@@ -145,14 +166,19 @@ fn replicas_behind(
     partition: &PartitionImage,
 ) -> Result<Vec<BrokerId>, ElectLeadersError> {
     let has_choice = partition.replicas.iter().filter(|broker| is_active(image, **broker)).count() > 1;
-    let ends = match reports.active_log_ends(image, key, partition) {
-        Ok(ends) => ends,
+    let logs = match reports.active_logs(image, key, partition) {
+        Ok(logs) => logs,
         // Only in this state do all replicas report their logs.
-        Err(broker) if has_choice && partition.has_lost_all_ends() => {
+        Err(broker) if has_choice && partition.has_lost_candidate() => {
             return Err(ElectLeadersError::LogNotReported(broker));
         }
         Err(_) => return Ok(Vec::new()),
     };
+    let recovering = logs.iter().find(|(_, log)| log.end_recovery == Some(EndRecovery::Running));
+    if let Some((broker, _)) = recovering.filter(|_| partition.has_lost_candidate()) {
+        return Err(ElectLeadersError::EndNotRecovered(*broker));
+    }
+    let ends: Vec<_> = logs.iter().map(|(broker, log)| (*broker, log.end)).collect();
     let Some(latest) = ends.iter().map(|(_, end)| *end).max() else { return Ok(Vec::new()) };
     let is_behind = |broker: &BrokerId| !ends.contains(&(*broker, latest)) && !partition.elr.contains(broker);
     Ok(partition.replicas.iter().copied().filter(is_behind).collect())

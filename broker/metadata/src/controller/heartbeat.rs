@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 //! What a broker reports to the controller with each heartbeat.
 
-use odradek_model::{BrokerEpoch, BrokerId, LeaderEpoch, Offset, TopicIdPartition};
+use odradek_model::{BrokerEpoch, BrokerId, EndRecovery, LeaderEpoch, Offset, TopicIdPartition};
 
 /// A heartbeat of a broker to the controller.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -61,7 +61,7 @@ pub struct LeaderlessLog {
     /// The partition.
     pub key: TopicIdPartition,
     /// The partition's leader epoch. The log does not change while the partition has this epoch, except that a lost log grows
-    /// while it [recovers its end](crate::PartitionImage::has_lost_all_ends).
+    /// while it [recovers its end](crate::PartitionImage::has_lost_candidate).
     pub leader_epoch: LeaderEpoch,
     /// The state of the log.
     pub log: ReplicaLog,
@@ -75,10 +75,14 @@ pub struct ReplicaLog {
     /// The log start offset; 0 if the broker's version does not report it.
     pub log_start: Offset,
     /// The replica knows that the records below this offset are committed; 0 if the broker's version does not report it.
-    /// A damaged log that has lost its last records since a clean stop reports here where it ended at that stop.
     pub high_watermark: Offset,
     /// Where the leader epochs before the last one end in this log, the latest first; at most [`Self::MAX_EARLIER_EPOCHS`].
     pub earlier_epochs: Vec<ReplicaLogEnd>,
+    /// Where a damaged log ended before it lost its last records. Only a clean stop leaves the exact offset; otherwise it is
+    /// [`Offset::MAX`]. The leader epoch is -1 if it is unknown. `None` if the log has no trace of later records.
+    pub former_end: Option<ReplicaLogEnd>,
+    /// How far the log has recovered that end; `None` if it has no cut files.
+    pub end_recovery: Option<EndRecovery>,
 }
 
 impl ReplicaLog {
@@ -104,7 +108,7 @@ impl ReplicaLog {
 impl From<ReplicaLogEnd> for ReplicaLog {
     /// A log of which only the end is known.
     fn from(end: ReplicaLogEnd) -> Self {
-        Self { end, log_start: 0, high_watermark: 0, earlier_epochs: Vec::new() }
+        Self { end, log_start: 0, high_watermark: 0, earlier_epochs: Vec::new(), former_end: None, end_recovery: None }
     }
 }
 

@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use odradek_model::{BrokerEpoch, BrokerId, LeaderEpoch, Offset, TopicIdPartition};
 
 use super::partition_updates::is_active;
-use super::{Heartbeat, LeaderlessLog, MonotonicMs, ReplicaLog, ReplicaLogEnd};
+use super::{Heartbeat, LeaderlessLog, MonotonicMs, ReplicaLog};
 use crate::{Image, PartitionImage};
 
 /// The reports of a broker for its next heartbeat. `log_of` returns the broker's log of a partition, or `None` if the log
@@ -27,7 +27,7 @@ pub fn leaderless_logs(
 }
 
 fn has_to_report(partition: &PartitionImage, broker: BrokerId) -> bool {
-    let are_all_compared = !partition.doubted.is_empty() || partition.has_lost_all_ends();
+    let are_all_compared = !partition.doubted.is_empty() || partition.has_lost_candidate();
     partition.last_known_isr.iter().any(|replica| replica.broker == broker)
         || (are_all_compared && partition.replicas.contains(&broker))
 }
@@ -134,9 +134,7 @@ impl LogReports {
             if known.leader_epoch != *leader_epoch {
                 *known = new();
             }
-            known
-                .reports
-                .retain(|id, report| image.broker(*id).is_some_and(|broker| broker.epoch == report.broker_epoch));
+            known.reports.retain(|id, report| is_registered_as(image, *id, report.broker_epoch));
             let first_at = known.reports.get(&heartbeat.broker_id).map_or(now, |earlier| earlier.first_at);
             let report = Report { log: log.clone(), broker_epoch: heartbeat.broker_epoch, first_at };
             known.reports.insert(heartbeat.broker_id, report);
@@ -150,33 +148,35 @@ impl LogReports {
         reported
     }
 
-    /// Where the logs of a leaderless partition's active replicas end. Leaves out a log that its broker cannot open.
+    /// The logs of a leaderless partition's active replicas. Leaves out a log that its broker cannot open.
     ///
     /// # Errors
     /// Returns an active replica that has not reported its log.
-    pub(super) fn active_log_ends(
+    pub(super) fn active_logs(
         &self,
         image: &Image,
         key: TopicIdPartition,
         partition: &PartitionImage,
-    ) -> Result<Vec<(BrokerId, ReplicaLogEnd)>, BrokerId> {
+    ) -> Result<Vec<(BrokerId, &ReplicaLog)>, BrokerId> {
         let known = self.by_partition.get(&key).filter(|known| known.leader_epoch == partition.leader_epoch);
-        let mut ends = Vec::new();
+        let mut logs = Vec::new();
         for id in partition.replicas.iter().copied().filter(|id| is_active(image, *id)) {
-            let is_current =
-                |report: &&Report| image.broker(id).is_some_and(|broker| broker.epoch == report.broker_epoch);
+            let is_current = |report: &&Report| is_registered_as(image, id, report.broker_epoch);
             match known.and_then(|known| known.reports.get(&id)).filter(is_current) {
-                Some(report) => ends.push((id, report.log.end)),
+                Some(report) => logs.push((id, &report.log)),
                 None if has_to_report(partition, id) && self.has_applied(image, id, image.end_offset()) => {}
                 None => return Err(id),
             }
         }
-        Ok(ends)
+        Ok(logs)
     }
 
     /// Whether the last heartbeat of the broker's registration has shown that it knows the metadata below `end`.
     fn has_applied(&self, image: &Image, id: BrokerId, end: Offset) -> bool {
-        let last = self.heartbeats.get(&id).zip(image.broker(id));
-        last.is_some_and(|((epoch, applied), broker)| *epoch == broker.epoch && *applied >= end)
+        self.heartbeats.get(&id).is_some_and(|(epoch, applied)| is_registered_as(image, id, *epoch) && *applied >= end)
     }
+}
+
+fn is_registered_as(image: &Image, id: BrokerId, epoch: BrokerEpoch) -> bool {
+    image.broker(id).is_some_and(|broker| broker.epoch == epoch)
 }

@@ -72,6 +72,9 @@ pub(super) struct PartitionChange<'a> {
     pub(super) skips_replicas: bool,
     /// False while the partition leaves tiered storage, because any replica may then have the only copy of its oldest records.
     pub(super) may_remove_replicas: bool,
+    /// Whether an unclean election among several replicas is left to the comparison of their reports, because a lost log may be
+    /// more advanced than the intact ones.
+    pub(super) awaits_reports: bool,
     elr: Vec<BrokerId>,
     is_unclean: bool,
 }
@@ -105,6 +108,7 @@ impl<'a> PartitionChange<'a> {
             doubted: partition.doubted.to_vec(),
             elr: partition.elr.clone(),
             skips_replicas: false,
+            awaits_reports: partition.has_lost_candidate(),
             may_remove_replicas: topic.bucket_state(key.partition).is_none_or(|state| !state.phase.is_switching_off()),
             is_unclean: false,
         }
@@ -297,12 +301,14 @@ impl<'a> PartitionChange<'a> {
         let is_most_advanced = |broker: &BrokerId| self.election == Election::MostAdvanced(*broker);
         let is_allowed = self.election == Election::Unclean;
         let is_allowed = is_allowed || self.settings.planted.has(PlantedBug::UncleanElectionWithoutPermission);
-        if is_allowed {
+        if is_allowed && self.awaits_reports && self.replicas == self.partition.replicas && active().count() > 1 {
+            None
+        } else if is_allowed {
             let is_current =
                 |broker: &BrokerId| is_intact(broker) && !self.doubted.contains(&(*broker, Doubt::OlderCopy));
             active().find(is_current).or_else(|| active().find(is_intact)).or_else(|| active().next())
         } else {
-            active().find(|broker| (is_sole || is_most_advanced(broker)) && is_intact(broker))
+            active().find(|broker| is_most_advanced(broker) || (is_sole && is_intact(broker)))
         }
     }
 }

@@ -25,7 +25,7 @@ pub(super) fn add_change(
     let may_refill = has_loss
         && (image.is_restoring() || image.bucket_state(key).is_some_and(|state| state.phase == BackupPhase::Restoring));
     if may_refill {
-        change.election = Election::Unclean;
+        (change.election, change.awaits_reports) = (Election::Unclean, false);
     }
     let Some(mut record) = change.build(may_lead) else { return };
     if may_refill

@@ -9,13 +9,13 @@
 
 use std::collections::BTreeSet;
 
-use odradek_model::{BrokerId, TopicName};
+use odradek_model::{BrokerId, EndRecovery, TopicName};
 
 use super::log_reports::{Report, ReportedLogs};
 use super::min_isr::effective_min_isr;
 use super::partition_change::{Election, PartitionChange};
 use super::partition_updates::{MAX_CHANGES, is_active};
-use super::{ControllerSettings, PlantedBug, confirmation};
+use super::{ControllerSettings, PlantedBug, ReplicaLog, ReplicaLogEnd, confirmation};
 use crate::records::RecordBody;
 use crate::{Image, PartitionImage, Record};
 
@@ -106,7 +106,8 @@ fn most_advanced(
         }
         logs.of(*broker).map(|report| (report.log.progress(), !partition.is_older_copy(*broker)))
     };
-    let leader = candidates.max_by_key(rank)?;
+    let best_intact = candidates.max_by_key(rank)?;
+    let leader = include_recovered_ends(image, logs, &missing, best_intact)?;
 
     let last_leader = last_known().rfind(|replica| replica.was_leader).map(|replica| replica.broker);
     let has_last_leader = last_leader.is_some_and(|last| present.contains(&last) && !partition.is_older_copy(last));
@@ -121,13 +122,49 @@ fn most_advanced(
             && (is_late || logs.is_unreadable(*broker) || !logs.may_be_ahead(*broker, leader))
             && (has_last_leader
                 || has_intact_copy
-                || had_no_further_records(partition, logs, *broker, leader, &present))
+                || had_no_further_records(partition, logs, *broker, best_intact, &present))
     };
     // A log that was closed cleanly is complete, however long its broker stays away. An administrator can unregister it.
     let is_closed = |id: &BrokerId| image.broker(*id).is_some_and(|broker| broker.shutting_down_at.is_some());
     let awaits_complete_log = partition.elr.iter().any(|broker| missing.contains(broker) && is_closed(broker));
     let has_timed_out = is_late && has_last_leader && !awaits_complete_log;
-    (missing.iter().all(is_dispensable) || has_timed_out).then_some((leader, missing))
+    let is_decided = missing.iter().all(is_dispensable) || has_timed_out;
+    is_decided.then(|| (leader, missing.iter().copied().filter(|broker| *broker != leader).collect()))
+}
+
+/// The replica to elect in place of `best_intact`, once the `missing` replicas have recovered their ends from their cut files. `None`
+/// while the controller waits for that.
+///
+/// After a loss of power, these files may hold committed records that no other replica had fsynced. A recovered log that is more
+/// advanced than `best_intact` contains all committed records of that replica, for the same reason as any more advanced log does.
+fn include_recovered_ends(
+    image: &Image,
+    logs: &ReportedLogs,
+    missing: &[BrokerId],
+    best_intact: BrokerId,
+) -> Option<BrokerId> {
+    let intact = logs.of(best_intact)?;
+    let (mut leader, mut latest) = (best_intact, intact.log.end);
+    for broker in missing.iter().copied().filter(|broker| is_active(image, *broker)) {
+        let Some(Report { log, .. }) = logs.of(broker) else { continue };
+        match log.end_recovery {
+            Some(EndRecovery::Finished) if log.end > latest => (leader, latest) = (broker, log.end),
+            None | Some(EndRecovery::Finished) => {}
+            // The time counts from the report of the intact replica, since the recovery may have needed its batches.
+            Some(_) if is_covered(log, intact.log.end) || logs.age_ms(intact) >= logs.timeout_ms => {}
+            Some(_) => return None,
+        }
+    }
+    Some(leader)
+}
+
+/// Whether a log that ends at `other` reaches as far as the damaged `log` did before its damage.
+fn is_covered(log: &ReplicaLog, other: ReplicaLogEnd) -> bool {
+    match log.former_end {
+        // The offsets alone prove nothing, because a deposed leader has other records at the same offsets.
+        Some(former) => other >= former && other.offset >= former.offset && other >= log.end,
+        None => log.end.offset > 0 && log.end == other,
+    }
 }
 
 /// Whether the replica on `lost`, whose log is damaged or gone, provably had no committed record that `leader` lacks. `present`
@@ -139,19 +176,11 @@ fn had_no_further_records(
     leader: BrokerId,
     present: &[BrokerId],
 ) -> bool {
-    let is_covered = logs.of(lost).zip(logs.of(leader)).is_some_and(|(Report { log, .. }, elected)| {
-        let elected = elected.log.end;
-        if log.high_watermark > log.end.offset {
-            // The log has lost its tail, and knows where that ended.
-            elected.offset >= log.high_watermark && elected >= log.end
-        } else {
-            log.end.offset > 0 && log.end == elected
-        }
-    });
+    let is_contained = logs.of(lost).zip(logs.of(leader)).is_some_and(|(own, best)| is_covered(&own.log, best.log.end));
     // A replica that stayed in the ISR for longer got every record that was committed with the lost one.
     let mut later = partition.last_known_isr.iter().map(|replica| replica.broker).skip_while(|broker| *broker != lost);
     let was_outlasted = later.any(|broker| present.contains(&broker) && !partition.is_older_copy(broker));
-    is_covered
+    is_contained
         || was_outlasted
         || (confirmation::is_unseen(partition, lost, leader) && !partition.is_older_copy(leader))
 }

@@ -206,7 +206,7 @@ impl Partition {
             return DownloadStep::Done;
         };
         if self.download == DownloadStage::NotStarted {
-            (self.download, self.lost_log_end) = (DownloadStage::Restarting, 0);
+            (self.download, self.lost_log_end) = (DownloadStage::Restarting, None);
             if self.log.log_end_offset() > 0 {
                 // After a crash during the restart, higher checkpoints would make the log look damaged.
                 self.request_checkpoint(true, false);

@@ -27,6 +27,7 @@ impl Partition {
             log: self.log.fork(log),
             awaits_log: false,
             lost_log_end: self.lost_log_end,
+            end_recovery: self.end_recovery,
             last_batch: None,
             queue: self.queue.clone(),
             writing_bytes: self.writing_bytes,

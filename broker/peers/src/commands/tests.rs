@@ -89,6 +89,8 @@ fn heartbeats_and_replies_survive_a_round_trip() {
                 log_start: 3,
                 high_watermark: 9,
                 earlier_epochs: vec![ReplicaLogEnd { last_epoch: 2, offset: 8 }],
+                former_end: Some(ReplicaLogEnd { last_epoch: 5, offset: 1 << 41 }),
+                end_recovery: Some(EndRecovery::Finished),
             },
         }],
         load: Some(HeartbeatLoad { caused: vec![(BrokerId(2), 7)], min_load: 5, is_volume_full: true }),

@@ -89,6 +89,7 @@ struct ReplicaSnapshot {
     image: Arc<Image>,
     condition: LogCondition,
     damage: Vec<LogDamage>,
+    has_cut_files: bool,
     log_start: Offset,
     high_watermark: Offset,
     committed_epoch: Option<LeaderEpoch>,
@@ -107,6 +108,7 @@ impl ReplicaSnapshot {
             partition,
             condition,
             damaged_ranges: self.damage.len(),
+            has_cut_files: self.has_cut_files,
             log_start,
             first_damaged: self.damage.first().map_or(log_start, |damage| damage.offsets.start.max(log_start)),
             high_watermark,
@@ -159,11 +161,12 @@ impl RepairEntry {
     }
 
     fn snapshot(&mut self, broker: &impl LocalReplicas, key: TopicIdPartition) -> ReplicaSnapshot {
-        let image = broker.applied_image();
+        let (image, mut has_cut_files) = (broker.applied_image(), false);
         let (condition, damage, log_start, (high_watermark, committed_epoch)) = if let Some(replica) =
             broker.find_replica(key)
         {
             let (last_fetch_epoch, is_offline, committed) = broker.inspect(&replica, |partition| {
+                has_cut_files = partition.end_recovery().is_some();
                 let last_fetch_epoch = replica.fetch_epochs().last.load(Ordering::Relaxed);
                 (last_fetch_epoch, partition.is_offline(), (partition.high_watermark(), partition.committed_epoch()))
             });
@@ -187,6 +190,7 @@ impl RepairEntry {
             image,
             condition,
             damage,
+            has_cut_files,
             log_start,
             high_watermark,
             committed_epoch,
@@ -265,6 +269,9 @@ impl Repairs {
         let events = broker.damage_events();
         if self.seen_events.replace(events) != Some(events) {
             for replica in broker.all_replicas() {
+                if broker.inspect(&replica, |partition| partition.end_recovery().is_some()) {
+                    self.resume_copy(broker, replica.key());
+                }
                 // A log that was damaged when it was opened does not fetch, even if its damage is gone by now.
                 if replica.reader().is_damaged()
                     || replica.fetch_epochs().max.load(Ordering::Relaxed) < LeaderEpoch::MAX
@@ -281,6 +288,11 @@ impl Repairs {
             to_report.extend(entry.repair.needs_report(&facts).then_some(*key));
             let Some(replica) = broker.find_replica(*key) else { continue };
             limit_fetching(broker, &replica, entry.repair.max_fetch_epoch(&facts));
+            if facts.has_cut_files {
+                broker.update(&replica, |partition| {
+                    partition.update_end_recovery(Some(entry.repair.end_recovery(&facts)));
+                });
+            }
         }
         let damaged =
             self.entries.values().filter(|entry| !entry.is_backfill || entry.shown.state != RepairState::Repairing);
@@ -337,6 +349,7 @@ impl Repairs {
         let replica = broker.find_replica(key);
         if let Some(replica) = &replica {
             limit_fetching(broker, replica, LeaderEpoch::MAX);
+            broker.update(replica, |partition| partition.update_end_recovery(None));
             tracing::info!(topic = %replica.topic(), partition = key.partition, "the replica's log is intact again");
         }
         // Damage that was found since the last step has not got an entry of its own.

@@ -58,14 +58,16 @@ pub enum RepairObstacle {
     Unmergeable(BrokerId),
     /// The partition has no leader, and the replica on this broker may have the lost end of the log, but has not answered.
     EndUnreachable(BrokerId),
-    /// All in-sync replicas have lost the end of their logs, and this one has recovered all that it can.
-    AllEndsLost,
+    /// No intact replica is known to have all committed records, and this one has recovered all that it can.
+    NeedsElection,
 }
 
 impl fmt::Display for RepairObstacle {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Unreachable(id) => write!(f, "broker {id} may have the records, but it is down or cannot read its replica"),
+            Self::Unreachable(id) => {
+                write!(f, "broker {id} may have the records, but it is down or cannot read its replica")
+            }
             Self::Bucket => f.write_str("the bucket has the records, but cannot be read"),
             Self::Volume => f.write_str("the repair cannot write to the volume"),
             Self::NoRoomForCopy => {
@@ -87,9 +89,10 @@ impl fmt::Display for RepairObstacle {
                 "the partition has no leader, and broker {id} may have the end of the log, but it is down or cannot read its \
                  replica; wait for broker {id}, because an election without it can lose acknowledged records"
             ),
-            Self::AllEndsLost => f.write_str(
-                "all in-sync replicas have lost the end of their logs, and this one has recovered what the brokers have; \
-                 request an unclean election once all damaged replicas report this",
+            Self::NeedsElection => f.write_str(
+                "no intact replica is known to have all acknowledged records, and this one has recovered what it can; \
+                 once all damaged replicas report this, request an unclean election with kafka-leader-election.sh, or by \
+                 setting unclean.leader.election.enable=true for the topic until it has a leader",
             ),
         }
     }

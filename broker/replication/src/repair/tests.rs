@@ -2,11 +2,13 @@
 //! Tests of the decisions that a repair makes on broker 1, for a partition with replicas on brokers 1, 2 and 3.
 
 use odradek_metadata::records::{PartitionRecord, RegisterBrokerRecord, TopicRecord};
-use odradek_metadata::{Record, apply};
+use odradek_metadata::{LastKnownReplica, Record, apply};
+use odradek_model::{EndRecovery, LogPosition};
 
 use super::RepairOutcome::{
     Failed, NoMoreDamage, Progress, SourceDamaged, SourceDiffers, SourceLacks, SourceUnusable, Verified,
 };
+use super::lost_end::END_REPORT_MS;
 use super::*;
 
 const NEEDS_BATCH: RepairOutcome = RepairOutcome::NeedsBatch { offset: 40, segment_end: 50 };
@@ -15,6 +17,7 @@ struct Test {
     image: Image,
     partition: PartitionImage,
     condition: LogCondition,
+    has_cut_files: bool,
     high_watermark: Offset,
     committed_epoch: Option<LeaderEpoch>,
     tiered_end: Offset,
@@ -44,6 +47,7 @@ impl Test {
             image,
             partition,
             condition: LogCondition::Damaged,
+            has_cut_files: false,
             high_watermark: 100,
             committed_epoch: None,
             tiered_end: 0,
@@ -53,7 +57,7 @@ impl Test {
     }
 
     fn with<T>(&mut self, call: impl FnOnce(&mut ReplicaRepair, &RepairFacts<'_>, MonotonicTime) -> T) -> T {
-        let Self { image, partition, condition, high_watermark, committed_epoch, tiered_end, repair, now } = self;
+        let Self { image, partition, condition, high_watermark, committed_epoch, tiered_end, repair, now, .. } = self;
         let (condition, high_watermark) = (*condition, *high_watermark);
         call(
             repair,
@@ -63,6 +67,7 @@ impl Test {
                 partition,
                 condition,
                 damaged_ranges: 1,
+                has_cut_files: self.has_cut_files,
                 log_start: 0,
                 first_damaged: 40,
                 high_watermark,
@@ -126,7 +131,31 @@ fn an_election_is_advised_only_once_all_replicas_have_answered_and_the_new_end_i
     assert_eq!(test.repair.obstacle(), None);
     test.now.0 += END_REPORT_MS;
     test.run(&[(RepairStep::Extend, SourceLacks)]);
-    assert_eq!(test.repair.obstacle(), Some(RepairObstacle::AllEndsLost));
+    assert_eq!(test.repair.obstacle(), Some(RepairObstacle::NeedsElection));
+}
+
+#[test]
+fn beside_an_intact_replica_only_a_log_with_cut_files_grows() {
+    for has_cut_files in [true, false] {
+        let mut test = Test::new(-1, &[]);
+        (test.condition, test.repair) = (LogCondition::Intact, ReplicaRepair::copying(test.now));
+        test.has_cut_files = has_cut_files;
+        test.mark_lost();
+        let left = |id| LastKnownReplica { broker: BrokerId(id), left_at: LogPosition::default(), was_leader: true };
+        test.partition.last_known_isr = vec![left(2), left(1)];
+        let progress = |test: &mut Test| test.with(|repair, facts, _| repair.end_recovery(facts));
+        // The controller gets the time to elect a leader before an administrator is asked.
+        for obstacle in [None, Some(RepairObstacle::NeedsElection)] {
+            if has_cut_files {
+                test.run(&[(RepairStep::Extend, SourceLacks)]);
+            }
+            assert_eq!((test.next(), test.repair.obstacle()), (RepairStep::Wait, obstacle));
+            assert_eq!(progress(&mut test), EndRecovery::Finished);
+            test.now.0 += END_REPORT_MS;
+        }
+        test.partition.partition_epoch += 1;
+        assert_eq!(progress(&mut test), EndRecovery::Running);
+    }
 }
 
 #[test]

@@ -69,6 +69,15 @@ pub struct LeaderlessLogState {
     /// The leader epochs before the last one, the latest first.
     #[wire(tag = 2, tagged = "0+")]
     pub earlier_epochs: Vec<EarlierEpoch>,
+    /// The leader epoch of the last record before the log lost its end, or -1.
+    #[wire(tag = 3, tagged = "0+")]
+    pub former_epoch: i32,
+    /// The end offset before that loss; 0 if the log knows of none.
+    #[wire(tag = 4, tagged = "0+")]
+    pub former_end: i64,
+    /// The recovery of that end: 0 for none, 1 if it is running, 2 if it is waiting, and 3 if it has finished.
+    #[wire(tag = 5, tagged = "0+")]
+    pub end_recovery: i8,
 }
 
 /// A leader epoch in a log.

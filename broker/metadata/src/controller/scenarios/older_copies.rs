@@ -218,12 +218,14 @@ fn an_interrupted_start_is_no_restore_and_keeps_the_clean_stop() {
 
 #[test]
 fn a_damaged_last_leader_is_replaced_only_if_it_cannot_have_had_more_records() {
-    for (has_led_alone, own_end, high_watermark, leader) in [
-        (false, 3, 3, Some(1)),
-        (true, 10, 10, Some(1)),
-        (true, 3, 3, None),
-        (true, 3, 10, Some(1)),
-        (true, 10, 11, None),
+    for (has_led_alone, own_end, former_end, leader) in [
+        (false, 3, None, Some(1)),
+        (true, 10, None, Some(1)),
+        (true, 10, Some((0, Offset::MAX)), None),
+        (true, 3, None, None),
+        (true, 3, Some((0, 10)), Some(1)),
+        (true, 3, Some((1, 8)), None),
+        (true, 10, Some((0, 11)), None),
     ] {
         let mut test = Outage::new(&[("min.insync.replicas", "1")]);
         test.start_all(&[1, 2]);
@@ -243,7 +245,8 @@ fn a_damaged_last_leader_is_replaced_only_if_it_cannot_have_had_more_records() {
         });
         test.cluster.register(&again).expect("registers");
         test.cluster.set(3, BrokerState::Unfenced);
-        test.report(3, &ReplicaLog { high_watermark, ..log(&[(0, own_end)]) });
+        let former_end = former_end.map(|(last_epoch, offset)| ReplicaLogEnd { last_epoch, offset });
+        test.report(3, &ReplicaLog { former_end, ..log(&[(0, own_end)]) });
         assert_eq!([1, 2].map(|id| test.report(id, &log(&[(0, 10)]))), [None, leader]);
     }
 }

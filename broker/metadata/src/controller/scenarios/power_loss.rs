@@ -1,6 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 //! All replicas of a partition lose power, and restart one after another.
 
+use odradek_model::EndRecovery;
+
 use super::super::log_reports::LogReports;
 use super::super::unclean_recovery::decide;
 use super::*;
@@ -62,9 +64,12 @@ impl PowerLoss {
 
     /// A heartbeat reports where the broker's log ends. Returns the missing replicas if a leader was elected.
     fn report(&mut self, id: i32, last_epoch: i32, offset: Offset) -> Option<Vec<i32>> {
-        let end = ReplicaLogEnd { last_epoch, offset };
+        self.report_log(id, &ReplicaLogEnd { last_epoch, offset }.into())
+    }
+
+    fn report_log(&mut self, id: i32, log: &ReplicaLog) -> Option<Vec<i32>> {
         let heartbeat = Heartbeat {
-            leaderless_logs: leaderless_logs(&self.cluster.image, BrokerId(id), |_| Some(end.into())),
+            leaderless_logs: leaderless_logs(&self.cluster.image, BrokerId(id), |_| Some(log.clone())),
             ..Heartbeat::new(BrokerId(id), self.cluster.epoch(id), self.cluster.image.end_offset())
         };
         self.handle(&heartbeat)
@@ -295,4 +300,23 @@ fn a_log_that_its_broker_cannot_open_is_not_waited_for_but_keeps_its_records() {
         assert_eq!(test.report(2, 0, 50), missing);
     }
     assert_eq!(test.cluster.partition("t", 0).unclean_epoch, unclean_epoch);
+}
+
+#[test]
+fn the_election_waits_until_a_cut_log_has_recovered_its_end_and_takes_that_log_if_it_is_ahead() {
+    let cut = |offset, recovery| ReplicaLog {
+        former_end: Some(ReplicaLogEnd { last_epoch: 0, offset: Offset::MAX }),
+        end_recovery: Some(recovery),
+        ..ReplicaLogEnd { last_epoch: 0, offset }.into()
+    };
+    for (recovered_end, missing, leader) in [(50, vec![1], 2), (60, vec![], 1)] {
+        let mut test = awaiting_a_damaged_log();
+        assert_eq!(test.report_log(1, &cut(7, EndRecovery::Waiting)), None);
+        assert_eq!(test.report_log(1, &cut(50, EndRecovery::Running)), None);
+        assert_eq!(test.report_log(1, &cut(recovered_end, EndRecovery::Finished)), Some(missing));
+        assert_eq!(test.leader(), Some(leader));
+    }
+    let mut test = awaiting_a_damaged_log();
+    test.now += UNCLEAN_RECOVERY_TIMEOUT_MS;
+    assert_eq!(test.report_log(1, &cut(7, EndRecovery::Waiting)), Some(vec![1]), "the wait is bounded");
 }

@@ -6,6 +6,7 @@
 
 use std::sync::Arc;
 
+use odradek_disk::Disk as _;
 use odradek_metadata::{BrokerImage, Image, PartitionImage};
 use odradek_model::{BrokerId, Offset, TopicIdPartition};
 
@@ -118,7 +119,12 @@ impl World {
             let was_led = partition.leader_epoch > earlier.leader_epoch + 1;
             let last = partition.last_known_isr.iter().find(|replica| replica.was_leader && was_led);
             let Some(leader) = partition.leader.or(last.map(|replica| replica.broker)) else { continue };
-            if partition.recovering && earlier.lost_logs.contains(&leader) {
+            // A log that has recovered its end from cut files may be the most advanced one. The checks below apply to it too.
+            let directory = log_folder(&topic.name, key.partition);
+            let files = self.machines[leader.0 as usize].disk.list(&directory).unwrap_or_default();
+            let may_have_recovered =
+                earlier.replicas.len() > 1 && files.iter().any(|file| file.name.contains(".log.cut"));
+            if partition.recovering && earlier.lost_logs.contains(&leader) && !may_have_recovered {
                 self.sim.violate(
                     ViolationKind::LostLogElected,
                     format!("{key:?} has elected {leader}, whose log is lost: {earlier:?}"),
