@@ -10,6 +10,7 @@ use crc_fast::{CrcAlgorithm, Digest};
 use odradek_disk::{Disk, DiskError, DiskFile, OpenMode};
 use odradek_model::Offset;
 use odradek_records::{Batch, BatchError, BatchHeader, HEADER_BYTES, MAX_DECOMPRESSED_BYTES};
+use parking_lot::Mutex;
 use std::fmt;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
@@ -196,15 +197,28 @@ pub(crate) fn find_batch_end(
 
 /// Whether the batch ends with its last record. A producer can choose a value that gives a part of the batch the
 /// checksum of the whole.
-pub fn has_all_records(batch: &Batch<'_>) -> bool {
+pub(crate) fn has_all_records(batch: &Batch<'_>) -> bool {
     decompressed_size(batch).is_ok()
 }
 
-/// The size of the decompressed records. Fails unless the batch [has all of them](has_all_records).
-pub(crate) fn decompressed_size(batch: &Batch<'_>) -> Result<usize, BatchError> {
-    let records = batch.records()?;
-    records.iter().try_for_each(|record| record.map(drop))?;
-    Ok(records.size_bytes())
+/// The size of the decompressed records. Blocks while another thread checks a large batch.
+///
+/// # Errors
+/// Fails unless the batch ends with its last record.
+pub fn decompressed_size(batch: &Batch<'_>) -> Result<usize, BatchError> {
+    /// Up to 16 uploads check batches at once, which then take at most 32 MiB together.
+    const MAX_PARALLEL_BYTES: usize = 2 << 20;
+    static LARGE_BATCH: Mutex<()> = Mutex::new(());
+
+    let check = |limit| {
+        let records = batch.records_within(limit)?;
+        records.iter().try_for_each(|record| record.map(drop))?;
+        Ok(records.size_bytes())
+    };
+    check(MAX_PARALLEL_BYTES).or_else(|_: BatchError| {
+        let _turn = LARGE_BATCH.lock();
+        check(usize::MAX)
+    })
 }
 
 #[cfg(test)]

@@ -100,7 +100,7 @@ pub use checkpoint::{
 };
 pub use cleaner::{CleanableLog, CleanerOptions, CleaningPass, CleaningState, CleaningStats, CleaningStep};
 pub use cut_files::LostEnd;
-pub use damage::{DamageKind, ExpectedLog, LogDamage, has_all_records, remove_damage_marker};
+pub use damage::{DamageKind, ExpectedLog, LogDamage, decompressed_size, remove_damage_marker};
 pub use disk_access::DiskAccess;
 pub use epochs::{EpochEntry, LeaderEpochs, read_latest_leader_epoch, read_leader_epoch_at};
 pub use error::{AppendError, FlushError, LogError, ReadError};

@@ -42,10 +42,9 @@ pub(crate) fn fill(
         if next > base && slice.bytes.len() > free_bytes {
             break;
         }
-        if let Err(error) = draft.push(&slice.bytes) {
-            // This makes the log verify the segment, which leads to its repair.
-            reader.suspect_offset(slice.base_offset);
-            return Err(error.into());
+        // A failure makes the log verify the segment, which leads to its repair.
+        if let Some(end) = draft.push(&slice.bytes).inspect_err(|_| reader.suspect_offset(slice.base_offset))? {
+            return Ok(end);
         }
         next = slice.next_offset;
     }

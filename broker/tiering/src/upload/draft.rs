@@ -2,12 +2,16 @@
 //! Turns the batches of a planned upload into an object, whose footer has the state of the log at the object's end.
 
 use bytes::Bytes;
-use odradek_log::{AbortedTransaction, LeaderEpochs, ProducerSnapshot, has_all_records};
+use odradek_log::{AbortedTransaction, LeaderEpochs, ProducerSnapshot, decompressed_size};
 use odradek_model::{LeaderEpoch, LogStart, ObjectName, Offset, Planted, Timestamp, TopicIdPartition};
 use odradek_records::Batches;
 
 use super::ChainPosition;
 use crate::{Footer, FooterState, FormatError, ObjectBuilder, ObjectList, PlantedBug};
+
+/// An object ends once its records have this size after decompression, so that batches which expand a thousandfold occupy a thread for
+/// less than a second. Ordinary records, which expand up to sixteenfold, still fill an object of 16 MiB.
+const MAX_DECOMPRESSED_BYTES: usize = 256 << 20;
 
 /// Why batches cannot be uploaded.
 #[derive(Debug, thiserror::Error)]
@@ -63,13 +67,15 @@ pub struct ObjectDraft {
     builder: ObjectBuilder,
     /// The end offset and the leader epoch of the last batch.
     last_batch: Option<(Offset, LeaderEpoch)>,
+    /// See [`MAX_DECOMPRESSED_BYTES`].
+    decompressed_bytes: usize,
     planted: Planted<PlantedBug>,
 }
 
 impl ObjectDraft {
     /// Begins an object in an empty builder.
     pub fn new(parts: DraftParts, builder: ObjectBuilder) -> Self {
-        Self { parts, builder, last_batch: None, planted: Planted::default() }
+        Self { parts, builder, last_batch: None, decompressed_bytes: 0, planted: Planted::default() }
     }
 
     /// The size of the batches so far.
@@ -77,17 +83,17 @@ impl ObjectDraft {
         self.builder.record_bytes()
     }
 
-    /// Adds whole batches.
+    /// Adds whole batches. If the object is full before their end, returns the offset at which it has to end.
     ///
     /// # Errors
     /// Fails if a batch is corrupt, out of order, or has the wrong leader epoch. The draft must then be dropped.
-    pub fn push(&mut self, batches: &[u8]) -> Result<(), DraftError> {
-        self.builder.push(batches)?;
-        for batch in Batches::new(batches).map_while(Result::ok) {
+    pub fn push(&mut self, batches: &[u8]) -> Result<Option<Offset>, DraftError> {
+        for batch in Batches::new(batches) {
+            let batch = batch.map_err(FormatError::from)?;
+            self.builder.push(batch.bytes)?;
             let (header, found) = (batch.header, batch.header.partition_leader_epoch);
-            if !has_all_records(&batch) {
-                return Err(DraftError::Incomplete(header.base_offset));
-            }
+            self.decompressed_bytes +=
+                decompressed_size(&batch).map_err(|_| DraftError::Incomplete(header.base_offset))?;
             if let Some(expected) = self.parts.epochs.epoch_at(header.last_offset()).filter(|epoch| *epoch != found) {
                 return Err(DraftError::Epoch { offset: header.base_offset, found, expected });
             }
@@ -95,9 +101,12 @@ impl ObjectDraft {
                 self.parts.position.base = header.base_offset;
             }
             self.last_batch = Some((header.next_offset(), found));
+            self.parts.producers.apply(batch.bytes, self.parts.now_ms);
+            if self.decompressed_bytes >= MAX_DECOMPRESSED_BYTES {
+                return Ok(Some(header.next_offset()));
+            }
         }
-        self.parts.producers.apply(batches, self.parts.now_ms);
-        Ok(())
+        Ok(None)
     }
 
     /// Ends the object at `end`. `earlier` is the list of the object that it continues, and `aborted` contains all aborted
@@ -111,7 +120,7 @@ impl ObjectDraft {
         earlier: &ObjectList,
         mut aborted: Vec<AbortedTransaction>,
     ) -> Result<(Bytes, Footer), DraftError> {
-        let Self { mut parts, builder, last_batch, planted } = self;
+        let Self { mut parts, builder, last_batch, planted, .. } = self;
         if planted.has(PlantedBug::AbortedMissingFromFooter) {
             aborted.retain(|transaction| transaction.last_offset < end);
         }
@@ -200,6 +209,16 @@ mod tests {
         bytes[8..12].copy_from_slice(&length.to_be_bytes());
         bytes[17..21].copy_from_slice(&crc.to_be_bytes());
         assert!(matches!(draft().push(&bytes), Err(DraftError::Incomplete(10))));
+    }
+
+    #[test]
+    fn an_object_ends_early_if_its_records_are_too_large_after_decompression() {
+        let mut draft = draft();
+        draft.decompressed_bytes = MAX_DECOMPRESSED_BYTES - 1;
+        let mut batches = batch(2).repeat(2);
+        batches[batch(2).len()..][..8].copy_from_slice(&13_i64.to_be_bytes());
+        assert_eq!(draft.push(&batches).unwrap(), Some(13));
+        assert_eq!(draft.record_bytes(), batch(2).len());
     }
 
     #[test]
