@@ -114,6 +114,8 @@ pub struct Bucket {
     stats: Mutex<BucketStats>,
     /// The unreadable objects, oldest report first.
     reports: Mutex<VecDeque<Report>>,
+    /// The objects that wait for an approval. They have their own list, since they are found together with many lost objects.
+    unproven: Mutex<VecDeque<Report>>,
     /// See [`Self::take_unreadable_offsets`].
     unreadable_offsets: Mutex<BTreeMap<TopicIdPartition, Range<Offset>>>,
     failing_reads: Mutex<FailingReads>,
@@ -145,6 +147,7 @@ impl Bucket {
             clock,
             stats: Mutex::default(),
             reports: Mutex::default(),
+            unproven: Mutex::default(),
             unreadable_offsets: Mutex::default(),
             failing_reads: Mutex::new(FailingReads::new(settings)),
             fallbacks: KnownFallbacks::default(),
@@ -288,28 +291,41 @@ impl Bucket {
             let known = offsets.entry(partition).or_insert(name.base..name.end);
             *known = known.start.min(name.base)..known.end.max(name.end);
         }
-        let now = self.clock.monotonic();
-        let is_recent = |report: &Report| now.millis_since(report.at) < REPORT_INTERVAL_MS;
-        let mut reports = self.reports.lock();
-        if reports.iter().any(|report| report.key == *key && is_recent(report)) {
-            return;
-        }
-        self.stats.lock().unreadable_total += 1;
-        reports.retain(|report| report.key != *key);
-        if reports.len() == MAX_REPORTS {
-            // The loss of a whole bucket must not flood the log.
-            if is_recent(&reports[0]) {
-                return;
-            }
-            reports.pop_front();
-        }
         let sentence = format!(
             "The {error}. A replica that still has its records uploads them again. Otherwise restore the object, or \
              delete the partition's records up to its end."
         );
-        reports.push_back(Report { key: key.clone(), sentence, at: now });
-        drop(reports);
-        tracing::error!(%error, "cannot read a tiered object; unless a replica uploads its records again, restore it");
+        if self.add_report(&self.reports, key, sentence) {
+            tracing::error!(%error, "cannot read a tiered object; unless a replica uploads its records again, restore it");
+        }
+    }
+
+    /// Logs that reads fail until a person has stored an approval under this full key, and raises the alert.
+    pub(crate) fn report_unproven(&self, approval: &str, sentence: String) {
+        if self.add_report(&self.unproven, approval, sentence) {
+            tracing::error!(approval, "cannot prove that objects contain this cluster's records; their reads fail");
+        }
+    }
+
+    /// Counts a problem, and adds its sentence to the status. Returns whether the caller should log it too.
+    fn add_report(&self, reports: &Mutex<VecDeque<Report>>, key: &str, sentence: String) -> bool {
+        let now = self.clock.monotonic();
+        let is_recent = |report: &Report| now.millis_since(report.at) < REPORT_INTERVAL_MS;
+        let mut reports = reports.lock();
+        if reports.iter().any(|report| report.key == key && is_recent(report)) {
+            return false;
+        }
+        self.stats.lock().unreadable_total += 1;
+        reports.retain(|report| report.key != key);
+        if reports.len() == MAX_REPORTS {
+            // The loss of a whole bucket must not flood the log.
+            if is_recent(&reports[0]) {
+                return false;
+            }
+            reports.pop_front();
+        }
+        reports.push_back(Report { key: key.to_owned(), sentence, at: now });
+        true
     }
 
     /// For each partition, one range that covers all objects that were reported as unreadable since the last call.
@@ -348,8 +364,9 @@ impl Bucket {
     /// The counts of requests, and the unreadable objects.
     pub fn stats(&self) -> BucketStats {
         let now = self.clock.monotonic();
-        let reports = self.reports.lock();
-        let recent = reports.iter().filter(|report| now.millis_since(report.at) < REPORT_EXPIRY_MS);
+        let (unproven, reports) = (self.unproven.lock(), self.reports.lock());
+        let all = unproven.iter().chain(reports.iter());
+        let recent = all.filter(|report| now.millis_since(report.at) < REPORT_EXPIRY_MS).take(MAX_REPORTS);
         BucketStats { unreadable: recent.map(|report| report.sentence.clone()).collect(), ..*self.stats.lock() }
     }
 

@@ -246,6 +246,29 @@ pub async fn read_batches(
     Ok(object.read_blocks(index, numbers).await?.read(offset..name.end, max_bytes, true).records)
 }
 
+/// Checks the footer of an object and the blocks with these offsets, in reads of about `read_bytes`. Returns the footer.
+pub(crate) async fn verify_blocks(
+    bucket: &Bucket,
+    key: TopicIdPartition,
+    (name, size): (ObjectName, u64),
+    offsets: Range<Offset>,
+    read_bytes: usize,
+) -> Result<Footer, RemoteError> {
+    let mut object = ObjectReader::new(bucket, key, name);
+    let header = object.read_trailer(size).await?;
+    let for_index = Arc::new(header.clone());
+    let footer = object.decode(header.footer_range(), move |bytes| header.decode_footer(&bytes)).await?;
+    if !offsets.is_empty() {
+        let (index, mut offset) = (object.read_index(for_index).await?, offsets.start);
+        while offset < offsets.end
+            && let Some(numbers) = index.select(offset, read_bytes)
+        {
+            offset = object.read_blocks(Arc::clone(&index), numbers).await?.end();
+        }
+    }
+    Ok(footer)
+}
+
 /// Reads a whole object and checks every byte. Returns its footer, and its content as an object of `topic`.
 pub(crate) async fn read_object(
     bucket: &Bucket,

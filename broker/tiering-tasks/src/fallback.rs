@@ -1,24 +1,36 @@
 // SPDX-License-Identifier: Apache-2.0
 //! Finds the records of an offset in the bucket although the chain's lists or its object for that offset are unreadable.
 //!
-//! A *fallback* is an object that only a listing leads to. It is either a [substitute](odradek_tiering::substitute), or an intact
-//! object that only lost lists have named. The metadata vouches for neither, so each has to show that it fits the chain.
+//! A *fallback* is an object that only a listing leads to: a [substitute](odradek_tiering::substitute), the input of a lost merged
+//! object, or an intact object that only lost lists have named. A copy of the cluster can have written other records for the same
+//! offsets, so each fallback needs a [proof](crate::membership), or else the approval of a person.
+
+#[cfg(test)]
+pub(crate) mod tests;
+
+use std::cmp::Reverse;
+use std::ops::Range;
+
 use odradek_log::LeaderEpochs;
 use odradek_model::{BucketState, ObjectEntry, ObjectName, Offset, TopicIdPartition};
 use odradek_tiering::Footer;
-use odradek_tiering::keys::{ParsedKey, object_key, parse_key, partition_prefix, substitute_prefix};
-use odradek_tiering::substitute::{SUBSTITUTE_EPOCH, is_substitute_for};
+use odradek_tiering::keys::{ParsedKey, object_key, parse_key, substitute_prefix};
+use odradek_tiering::substitute::{SUBSTITUTE_EPOCH, is_substitute};
 
 use crate::bucket::{Bucket, RemoteError};
 use crate::chain;
 use crate::known_fallbacks::contains;
+use crate::membership::{Membership, list_objects};
 
-/// One search looks at this number of keys, which is one page of a listing.
+/// One search looks at this number of substitutes, which is one page of a listing.
 const MAX_LISTED_KEYS: usize = 1000;
-/// One search reads this number of footers. Each replica, and each deposed leader, adds at most a few objects for an offset.
-const MAX_CANDIDATES: usize = 8;
-/// The lists in which the object of a substitute is looked for. They name 64 GiB of full objects.
-const MAX_SEARCHED_LISTS: usize = 256;
+/// The size of one read of a substitute. A larger block is read alone.
+const READ_BYTES: usize = 1 << 20;
+/// With this text, an administrator confirms that no copy of the cluster has written objects before a hole in the chain.
+pub(crate) const TRUSTED_TEXT: &str = "trusted";
+
+/// The name and the size of an object in a listing.
+type Candidate = (ObjectName, u64);
 
 /// Turns a missing or damaged object into `None`.
 pub(crate) fn if_readable<T>(result: Result<T, RemoteError>) -> Result<Option<T>, RemoteError> {
@@ -29,73 +41,38 @@ pub(crate) fn if_readable<T>(result: Result<T, RemoteError>) -> Result<Option<T>
     }
 }
 
-/// Finds and remembers a fallback for `offset`. Like all searches here, it fails only if the store is unavailable.
+/// Finds and remembers a fallback whose block at `offset` is intact. Like all searches here, it fails only if the store is
+/// unavailable.
 pub(crate) async fn find(
     bucket: &Bucket,
     key: TopicIdPartition,
     state: &BucketState,
     offset: Offset,
 ) -> Result<Option<ObjectEntry>, RemoteError> {
-    if let Some(footer) = find_substitute(bucket, key, state, offset).await? {
-        return Ok(Some(footer.entry));
+    let mut search = Search::new(bucket, key, state, offset);
+    let mut candidates = search.list_substitutes().await?;
+    // A restore copies a substitute only as a whole.
+    let mut found = Box::pin(search.first_proven(&candidates, 0..Offset::MAX)).await?;
+    if found.is_none() && state.phase.is_tiered() {
+        candidates.extend(list_objects(bucket, key, state, offset, offset + 1).await?);
+        found = Box::pin(search.first_proven(&candidates, offset..offset + 1)).await?;
+        if found.is_none() {
+            found = Box::pin(search.first_approved(&candidates)).await?;
+        }
     }
-    let unlisted = Box::pin(find_unlisted(bucket, key, state, offset)).await?;
-    Ok(unlisted.inspect(|entry| bucket.fallbacks.insert(key, state, *entry)))
+    Ok(found.map(|footer| footer.entry))
 }
 
-/// Finds and remembers the newest substitute for `offset`, since it may have been uploaded because an older one is damaged.
+/// Finds and remembers a proven substitute that is intact from `offset` on.
 pub(crate) async fn find_substitute(
     bucket: &Bucket,
     key: TopicIdPartition,
     state: &BucketState,
     offset: Offset,
 ) -> Result<Option<Footer>, RemoteError> {
-    let (generation, end) = (state.generation, offset.saturating_add(1));
-    let lowest = ObjectName { generation, end, leader_epoch: SUBSTITUTE_EPOCH, ..ObjectName::default() };
-    let (prefix, mut after) = (substitute_prefix(key, generation), object_key(key, &lowest));
-    let (mut candidates, mut listed_keys) = (Vec::new(), 0);
-    while listed_keys < MAX_LISTED_KEYS {
-        let page = bucket.list(&prefix, Some(&after)).await?;
-        let Some(last) = page.last() else { break };
-        (after, listed_keys) = (last.key.clone(), listed_keys + page.len());
-        for listed in page {
-            if let ParsedKey::Substitute(_, name) = parse_key(&listed.key)
-                && contains(&name, offset)
-                && name.end <= state.tiered_end()
-            {
-                candidates.push((name, listed.size));
-            }
-        }
-    }
-    let mut newest: Option<Footer> = None;
-    for (name, size) in candidates.into_iter().take(MAX_CANDIDATES) {
-        if let Some(footer) = if_readable(chain::read_footer(bucket, key, name, size).await)?
-            && newest.as_ref().is_none_or(|newest| newest.entry.created_ms < footer.entry.created_ms)
-            && Box::pin(fits_chain(bucket, key, state, &name)).await?
-        {
-            newest = Some(footer);
-        }
-    }
-    Ok(newest.inspect(|footer| bucket.fallbacks.insert(key, state, footer.entry)))
-}
-
-/// Whether the object for which a substitute was uploaded is in this chain, or may be among the objects that no list names.
-async fn fits_chain(
-    bucket: &Bucket,
-    key: TopicIdPartition,
-    state: &BucketState,
-    substitute: &ObjectName,
-) -> Result<bool, RemoteError> {
-    let mut offset = substitute.end - 1;
-    for _ in 0..MAX_SEARCHED_LISTS {
-        let Ok(entries) = chain::look_up(bucket, key, state, offset).await? else { return Ok(true) };
-        if entries.iter().any(|entry| is_substitute_for(substitute, &entry.name)) {
-            return Ok(true);
-        }
-        let Some(last) = entries.last() else { break };
-        offset = last.name.end;
-    }
-    Ok(false)
+    let mut search = Search::new(bucket, key, state, offset);
+    let candidates = search.list_substitutes().await?;
+    Box::pin(search.first_proven(&candidates, offset..Offset::MAX)).await
 }
 
 /// The footer of a substitute that ends at the tiered end, and so has the same state as the head.
@@ -104,7 +81,126 @@ pub(crate) async fn find_head_substitute(
     key: TopicIdPartition,
     state: &BucketState,
 ) -> Result<Option<Footer>, RemoteError> {
-    Box::pin(find_substitute(bucket, key, state, state.tiered_end() - 1)).await
+    let mut search = Search::new(bucket, key, state, state.tiered_end() - 1);
+    let candidates = search.list_substitutes().await?;
+    Box::pin(search.first_proven(&candidates, 0..0)).await
+}
+
+/// One search for the records of an offset.
+struct Search<'a> {
+    bucket: &'a Bucket,
+    key: TopicIdPartition,
+    state: &'a BucketState,
+    offset: Offset,
+    membership: Membership<'a>,
+}
+
+impl<'a> Search<'a> {
+    fn new(bucket: &'a Bucket, key: TopicIdPartition, state: &'a BucketState, offset: Offset) -> Self {
+        Self { bucket, key, state, offset, membership: Membership::new(bucket, key, state, offset) }
+    }
+
+    /// The substitutes that contain the offset, with the highest end first.
+    async fn list_substitutes(&self) -> Result<Vec<Candidate>, RemoteError> {
+        let (generation, end) = (self.state.generation, self.offset.saturating_add(1));
+        let lowest = ObjectName { generation, end, leader_epoch: SUBSTITUTE_EPOCH, ..ObjectName::default() };
+        let (prefix, mut after) = (substitute_prefix(self.key, generation), object_key(self.key, &lowest));
+        let (mut candidates, mut listed_keys) = (Vec::new(), 0);
+        while listed_keys < MAX_LISTED_KEYS {
+            let page = self.bucket.list(&prefix, Some(&after)).await?;
+            let Some(last) = page.last() else { break };
+            (after, listed_keys) = (last.key.clone(), listed_keys + page.len());
+            for listed in page {
+                if let ParsedKey::Substitute(_, name) = parse_key(&listed.key)
+                    && contains(&name, self.offset)
+                    && name.end <= self.state.tiered_end()
+                {
+                    candidates.push((name, listed.size));
+                }
+            }
+        }
+        candidates.sort_by_key(|(name, _)| Reverse(name.end));
+        Ok(candidates)
+    }
+
+    /// The footer of a candidate whose blocks with these offsets are intact. A gap never counts: if it is an orphan, the chain
+    /// may have records at its offsets.
+    async fn verify(&self, candidate: Candidate, offsets: Range<Offset>) -> Result<Option<Footer>, RemoteError> {
+        let read_bytes = if offsets.end == Offset::MAX { READ_BYTES } else { 0 };
+        let footer = if_readable(chain::verify_blocks(self.bucket, self.key, candidate, offsets, read_bytes).await)?;
+        Ok(footer.filter(|footer| footer.entry.record_bytes > 0 || is_substitute(&footer.entry.name)))
+    }
+
+    /// Finds and remembers the first proven candidate whose blocks with these offsets are intact.
+    async fn first_proven(
+        &mut self,
+        candidates: &[Candidate],
+        offsets: Range<Offset>,
+    ) -> Result<Option<Footer>, RemoteError> {
+        for &candidate in candidates {
+            if self.membership.proves(&candidate.0).await?
+                && let Some(footer) = self.verify(candidate, offsets.clone()).await?
+            {
+                self.bucket.fallbacks.insert(self.key, self.state, footer.entry);
+                return Ok(Some(footer));
+            }
+        }
+        Ok(None)
+    }
+
+    /// Finds and remembers a candidate that a hole separates from the proven objects, if a person has approved that. Otherwise
+    /// reports how to approve it.
+    async fn first_approved(&self, candidates: &[Candidate]) -> Result<Option<Footer>, RemoteError> {
+        let Some(ObjectEntry { name: above_hole, .. }) = self.membership.above_hole else { return Ok(None) };
+        let Some(footer) = self.first_with_chains_epoch(candidates).await? else { return Ok(None) };
+        // Under the key of a substitute, the approval expires together with the records.
+        let approval = object_key(self.key, &ObjectName { leader_epoch: SUBSTITUTE_EPOCH, ..above_hole });
+        let text = if_readable(self.bucket.get(&approval, 0..TRUSTED_TEXT.len() as u64).await)?;
+        if text.is_some_and(|text| text == TRUSTED_TEXT) {
+            self.bucket.fallbacks.insert(self.key, self.state, footer.entry);
+            return Ok(Some(footer));
+        }
+        let (object, approval) =
+            (self.bucket.full_key(&object_key(self.key, &footer.entry.name)), self.bucket.full_key(&approval));
+        let sentence = format!(
+            "The object {object} is not read, because the objects that connect it with the partition's newer ones are \
+             lost. Restore them. Or, if no copy of this cluster and no cluster on restored volumes has ever used this \
+             bucket, store the text `{TRUSTED_TEXT}` under the key {approval}"
+        );
+        self.bucket.report_unproven(&approval, sentence);
+        Ok(None)
+    }
+
+    /// A candidate that has the chain's records unless another cluster has written it. An ordinary object may be an orphan, so
+    /// its last record must have the chain's leader epoch, and several such objects must agree about a batch.
+    async fn first_with_chains_epoch(&self, candidates: &[Candidate]) -> Result<Option<Footer>, RemoteError> {
+        let Self { bucket, key, state, offset, .. } = *self;
+        let epochs = read_epochs(bucket, key, state).await?;
+        let last_epoch = state.objects.map(|objects| objects.end_epoch);
+        let (mut fitting, mut shortest) = (Vec::new(), None);
+        for &(name, size) in candidates {
+            let Some(footer) = self.verify((name, size), offset..offset + 1).await? else { continue };
+            if is_substitute(&name) {
+                return Ok(Some(footer));
+            }
+            let expected = epochs.as_ref().map_or(last_epoch, |epochs| epochs.epoch_at(name.end - 1));
+            if footer.state.end_epoch >= 0 && Some(footer.state.end_epoch) == expected {
+                fitting.push((name, size));
+                shortest = Some(footer);
+            }
+        }
+        let Some(shortest) = shortest else { return Ok(None) };
+        let mut first = None;
+        for (name, size) in fitting {
+            let read = chain::read_batches(bucket, key, name, size, shortest.entry.name.end - 1, 0).await;
+            if let Some(batch) = if_readable(read)?
+                && *first.get_or_insert_with(|| batch.clone()) != batch
+            {
+                return Ok(None);
+            }
+        }
+        Ok(Some(shortest))
+    }
 }
 
 /// The leader epochs of the chain, unless the head is lost and has no substitute.
@@ -131,75 +227,6 @@ pub(crate) async fn find_unlisted_group(
     Ok(chain::look_up(bucket, key, state, offset).await?.err().map(|unusable| unusable.group))
 }
 
-/// An intact object for an offset to which no readable list leads. It may be an orphan, so its last record must have the chain's
-/// leader epoch. A restored cluster uses epochs again, so several such objects must also agree about a batch.
-async fn find_unlisted(
-    bucket: &Bucket,
-    key: TopicIdPartition,
-    state: &BucketState,
-    offset: Offset,
-) -> Result<Option<ObjectEntry>, RemoteError> {
-    let Some(objects) = state.objects.filter(|_| state.phase.is_tiered()) else { return Ok(None) };
-    if find_unlisted_group(bucket, key, state, offset).await?.is_none() {
-        return Ok(None);
-    }
-    let epochs = read_epochs(bucket, key, state).await?;
-    let mut fitting = Vec::new();
-    for (name, size) in list_objects_at(bucket, key, state, offset).await?.into_iter().take(MAX_CANDIDATES) {
-        let Some(footer) = if_readable(chain::read_footer(bucket, key, name, size).await)? else { continue };
-        let expected = epochs.as_ref().map_or(Some(objects.end_epoch), |epochs| epochs.epoch_at(name.end - 1));
-        if footer.state.end_epoch >= 0 && Some(footer.state.end_epoch) == expected {
-            fitting.push(footer.entry);
-        }
-    }
-    let Some(shortest) = fitting.iter().min_by_key(|entry| entry.name.end).copied() else { return Ok(None) };
-    if fitting.len() > 1 {
-        let mut first = None;
-        for entry in fitting {
-            let read = chain::read_batches(bucket, key, entry.name, entry.size, shortest.name.end - 1, 0).await;
-            let Some(batch) = if_readable(read)? else { return Ok(None) };
-            if *first.get_or_insert_with(|| batch.clone()) != batch {
-                return Ok(None);
-            }
-        }
-    }
-    Ok(Some(shortest))
-}
-
-/// The listed objects of the chain's generation that contain `offset`. Listings only run forwards, so this lists ever longer
-/// ranges before the offset, until it has seen enough earlier objects.
-async fn list_objects_at(
-    bucket: &Bucket,
-    key: TopicIdPartition,
-    state: &BucketState,
-    offset: Offset,
-) -> Result<Vec<(ObjectName, u64)>, RemoteError> {
-    let key_before =
-        |base| object_key(key, &ObjectName { generation: state.generation, base, ..ObjectName::default() });
-    let (prefix, mut found) = (partition_prefix(key), Vec::new());
-    let (mut end, mut span, mut listed_keys) = (offset.saturating_add(1), 256_i64, 0);
-    while end > 0 && listed_keys < MAX_CANDIDATES {
-        let start = end.saturating_sub(span).max(0);
-        let (mut after, last) = (key_before(start), key_before(end));
-        while after < last {
-            let mut page = bucket.list(&prefix, Some(&after)).await?;
-            for listed in page.iter().take_while(|listed| listed.key < last) {
-                listed_keys += 1;
-                if let ParsedKey::Object(_, name) = parse_key(&listed.key)
-                    && contains(&name, offset)
-                    && name.end <= state.tiered_end()
-                {
-                    found.push((name, listed.size));
-                }
-            }
-            let Some(listed) = page.pop() else { break };
-            after = listed.key;
-        }
-        (end, span) = (start, span.saturating_mul(16));
-    }
-    Ok(found)
-}
-
 /// Whether substitutes contain all records from `offset` up to the next readable object, so that no person has to act.
 pub(crate) async fn is_loss_replaced(
     bucket: &Bucket,
@@ -215,7 +242,7 @@ pub(crate) async fn is_loss_replaced(
             None => {
                 let entries = chain::look_up(bucket, key, state, next).await?;
                 let Some(entry) = entries.ok().and_then(|entries| entries.first().copied()) else {
-                    return Ok(Box::pin(find_unlisted(bucket, key, state, next)).await?.is_some());
+                    return Ok(Box::pin(find(bucket, key, state, next)).await?.is_some());
                 };
                 return Ok(if_readable(chain::read_footer(bucket, key, entry.name, entry.size).await)?.is_some());
             }

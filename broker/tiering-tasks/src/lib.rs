@@ -20,6 +20,7 @@ mod inquiry;
 mod job_queue;
 mod known_fallbacks;
 mod log_reads;
+mod membership;
 mod merges;
 mod probe;
 pub mod reads;

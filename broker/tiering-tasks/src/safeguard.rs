@@ -158,9 +158,7 @@ impl Safeguard {
     ) -> Result<Offset, RemoteError> {
         let (bucket, key, state) = (&*self.bucket, request.key, &*request.state);
         bucket.report_unreadable(&error);
-        if let Some(footer) = fallback::find_substitute(bucket, key, state, offset).await?
-            && self.is_intact(request, &footer.entry, offset).await?
-        {
+        if let Some(footer) = fallback::find_substitute(bucket, key, state, offset).await? {
             return Ok(footer.entry.name.end);
         }
         let Some(log) = &request.log else { return Err(error) };
@@ -202,7 +200,7 @@ impl Safeguard {
             topic_name,
             position: ChainPosition { generation: state.generation, base: offset, previous: None },
             leader_epoch: SUBSTITUTE_EPOCH,
-            random: substitute_id(&lost.entry.name, self.random.number()),
+            id: substitute_id(&lost.entry.name, self.random.number()),
             log_start: state.log_start,
             epochs: log.epochs.clone(),
             producers: ProducerSnapshot::default(),

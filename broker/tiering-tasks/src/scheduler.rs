@@ -101,6 +101,8 @@ struct Confirmation {
 
 struct Leadership {
     leader: TieredLeader,
+    /// The id of the next object. It begins at random, and so names this [uploader](odradek_tiering::uploader).
+    next_id: u64,
     /// The footers of the objects that are being stored. Dropping a guard cancels the PUT.
     puts: Vec<(Arc<Footer>, DropGuard)>,
     /// Why the last build has failed, unless the cause was transient.

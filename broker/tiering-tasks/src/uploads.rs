@@ -109,6 +109,8 @@ pub(crate) struct Build {
     /// The facts from which the plan was made.
     pub(crate) facts: TieredFacts,
     pub(crate) leader_epoch: LeaderEpoch,
+    /// The id of the object, unless it repeats a failed one.
+    pub(crate) id: u64,
     pub(crate) plan: UploadPlan,
     /// The footer of the previous object, if it is in memory. Otherwise that object is in the bucket.
     pub(crate) previous: Option<Arc<Footer>>,
@@ -193,13 +195,13 @@ impl Build {
         {
             return Ok((bytes, footer));
         }
-        self.build_as(earlier, self.context.random.number(), up_to, self.context.replicas.clock.now_ms())
+        self.build_as(earlier, self.id, up_to, self.context.replicas.clock.now_ms())
     }
 
     fn build_as(
         &self,
         earlier: &Earlier,
-        random: u64,
+        id: u64,
         up_to: Offset,
         now_ms: Timestamp,
     ) -> Result<(Bytes, Footer), BuildError> {
@@ -209,7 +211,7 @@ impl Build {
             topic_name: self.replica.topic.to_string(),
             position: self.plan.position,
             leader_epoch: self.leader_epoch,
-            random,
+            id,
             log_start: self.facts.state.log_start,
             epochs: self.facts.epochs.clone(),
             producers: self.producers(earlier, now_ms)?,

@@ -28,6 +28,7 @@ pub mod substitute;
 #[cfg(test)]
 mod tests;
 pub mod upload;
+pub mod uploader;
 
 pub use blocks::{Blocks, RemoteBatches, SearchOutcome};
 pub use error::{FormatError, RemoteError};

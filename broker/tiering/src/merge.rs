@@ -19,6 +19,7 @@ use crate::error::FormatError;
 use crate::footer::{FOOTER_READ_BYTES, Footer, FooterHeader, FooterState};
 use crate::list::ObjectList;
 use crate::object::ObjectBuilder;
+use crate::uploader::Uploader;
 
 /// The most bytes of records in a merged object. A footer is then below one per cent, and a merge needs little memory.
 pub const MAX_MERGED_BYTES: u64 = 1 << 20;
@@ -36,6 +37,7 @@ pub struct MergeRules {
     min_inputs: usize,
     max_bytes: u64,
     max_span_ms: i64,
+    uploader: Option<Uploader>,
 }
 
 impl MergeRules {
@@ -48,7 +50,14 @@ impl MergeRules {
         let max_bytes = retention_bytes.map_or(max_bytes, |bytes| max_bytes.min(bytes / RETENTION_DIVISOR));
         let max_span_ms = MAX_SPAN_MS.min(settings.segment_ms);
         let max_span_ms = retention_ms.map_or(max_span_ms, |ms| max_span_ms.min(ms / RETENTION_DIVISOR as i64));
-        Self { min_inputs, max_bytes: if min_inputs == 0 { 0 } else { max_bytes }, max_span_ms }
+        Self { min_inputs, max_bytes: if min_inputs == 0 { 0 } else { max_bytes }, max_span_ms, uploader: None }
+    }
+
+    /// Takes only the objects of the uploader that merges them. The name of the result then proves its inputs and their
+    /// substitutes, even if the result itself is lost. A backup has no use for that.
+    #[must_use]
+    pub fn only_from(self, uploader: Uploader) -> Self {
+        Self { uploader: Some(uploader), ..self }
     }
 
     /// The most bytes of records that a merged object may have.
@@ -67,7 +76,8 @@ impl MergeRules {
             let is_small = (1..=bytes.saturating_mul(2)).contains(&entry.record_bytes) && entry.name.base >= start.0;
             bytes = bytes.saturating_add(entry.record_bytes);
             let span_ms = now_ms.saturating_sub(entry.first_created_ms());
-            if !is_small || bytes > self.max_bytes || span_ms > self.max_span_ms {
+            let is_own = self.uploader.is_none_or(|uploader| uploader == Uploader::of(entry.name.id));
+            if !is_small || !is_own || bytes > self.max_bytes || span_ms > self.max_span_ms {
                 break;
             }
             inputs.push(*entry);
@@ -240,6 +250,11 @@ mod tests {
         let usual = TopicSettings::default;
         assert_eq!([count(8, 0, &usual()), count(0, 0, &usual()), count(8, 41, &usual())], [10, 0, 5]);
         assert_eq!([count(1, 90, &usual()), count(8, 90, &usual())], [1, 0], "a few young objects wait");
+        let select = |id| {
+            let rules = MergeRules::new(1, 16 << 20, &usual()).only_from(Uploader::of(id));
+            rules.select(&head.list, LogStart(0), bytes, 10 * HOUR_MS).len()
+        };
+        assert_eq!([select(11), select(1 << 32)], [10, 0], "the objects of another leader stay");
         for limited in [
             TopicSettings { retention_ms: Some(8 * 3 * HOUR_MS), ..usual() },
             TopicSettings { segment_ms: 3 * HOUR_MS, ..usual() },

@@ -7,26 +7,20 @@
 use odradek_log::LeaderEpochs;
 use odradek_model::{BucketState, LeaderEpoch, ObjectName, Offset};
 
+use crate::uploader::Uploader;
+
 /// The leader epoch in the name of each substitute. The controller never raises a partition's epoch that far.
 pub const SUBSTITUTE_EPOCH: LeaderEpoch = LeaderEpoch::MAX;
-
-/// The half of a substitute's id that repeats the id of the unreadable object.
-const SHARED_BITS: u64 = 0xffff_ffff_0000_0000;
 
 /// Whether this is the name of a substitute.
 pub fn is_substitute(name: &ObjectName) -> bool {
     name.leader_epoch == SUBSTITUTE_EPOCH
 }
 
-/// The id of a new substitute for records at or before the object `lost`. Its first half ties it to that object's chain, since a
-/// restored cluster can have other records at the same offsets. Its second half keeps two replicas from using the same key.
+/// The id of a new substitute for records at or before the object `lost`. It names that object's [`Uploader`], which ties it to
+/// the chain even after a merge has replaced the object. Its random half keeps two replicas from using the same key.
 pub fn substitute_id(lost: &ObjectName, random: u64) -> u64 {
-    (lost.id & SHARED_BITS) | (random & !SHARED_BITS)
-}
-
-/// Whether the substitute was uploaded because of this object.
-pub fn is_substitute_for(substitute: &ObjectName, object: &ObjectName) -> bool {
-    substitute.id & SHARED_BITS == object.id & SHARED_BITS
+    Uploader::of(lost.id).id_with(random)
 }
 
 /// The offset up to which a log that ends at `end` has the records of a chain that reaches at least as far. Two logs with the same

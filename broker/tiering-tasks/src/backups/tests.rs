@@ -372,8 +372,8 @@ async fn offsets_that_no_list_leads_to_are_lost_and_retention_can_pass_them() {
     for object in [4, 5] {
         source.store.remove(&source.path("old", object));
     }
-    assert_eq!(offsets(&source.copy(Transfer::Upload, true).await.unwrap().losses), [(30, 50), (50, 60)]);
-    let found = chain::entries_from(&source.bucket("new"), source.key, &source.state(), 30).await.unwrap();
+    assert_eq!(offsets(&source.copy(Transfer::Upload, true).await.unwrap().losses), [(40, 50), (50, 60)]);
+    let found = chain::entries_from(&source.bucket("new"), source.key, &source.state(), 40).await.unwrap();
     assert_eq!(found.1.last(), source.entries.last());
 }
 
@@ -473,7 +473,9 @@ async fn a_verification_follows_a_source_that_has_deleted_the_input_of_a_merge()
         let mut source = Source::new("t", BucketPhase::Tiered(TieredPhase::Active));
         let state = source.state();
         let [input, object] = [6, 7].map(|index| source.store.object(&source.path("old", index)).unwrap());
-        let (_, footer) = odradek_tiering::decode_object(source.key, &source.entries[7].name, &object).unwrap();
+        let (_, mut footer) = odradek_tiering::decode_object(source.key, &source.entries[7].name, &object).unwrap();
+        // A merge always ends above the head that it replaces.
+        footer.entry.name.end += 1;
         let input = MergeInput::decode(source.key, &source.entries[6], &input).unwrap().unwrap();
         let (merged, footer) = merge_objects(source.key, &[input], (&object, &footer), 1).unwrap().unwrap();
         source.store.insert(&format!("old/{}", object_key(source.key, &footer.entry.name)), merged);

@@ -9,12 +9,12 @@ use odradek_model::{BucketPhase, ClusterId, LogStart, TieredObjects, TieredPhase
 use odradek_objects::{MemoryStore, StoreErrorKind, StoreFaults};
 use odradek_platform::clock::Clock;
 use odradek_records::{BatchBuilder, BatchOptions};
-use odradek_tiering::substitute::{SUBSTITUTE_EPOCH, substitute_id};
+use odradek_tiering::merge::{MergeInput, merge_objects};
+use odradek_tiering::uploader::Uploader;
 use odradek_tiering::{FooterState, ObjectBuilder};
 use tokio::time::sleep;
 
 use super::*;
-use crate::fallback;
 use crate::test_platform::Platform;
 
 pub(crate) const KEY: TopicIdPartition = TopicIdPartition { topic: TopicId::ZERO, partition: 0 };
@@ -38,6 +38,8 @@ pub(crate) struct Chain {
     pub(crate) clock: Arc<dyn Clock>,
     entries: Vec<ObjectEntry>,
     list: ObjectList,
+    /// Names the leader of the next object.
+    uploader: Uploader,
 }
 
 impl Chain {
@@ -46,14 +48,46 @@ impl Chain {
         store.set_faults(StoreFaults { has_short_pages: true, ..StoreFaults::default() });
         let cluster = ClusterId::new("c").unwrap();
         let bucket = Bucket::new(Arc::new(store.clone()), &cluster, &BrokerSettings::default(), clock.clone());
-        let mut chain = Self { store, bucket: Arc::new(bucket), clock, entries: Vec::new(), list: ObjectList::new(3) };
+        let (bucket, list, uploader) = (Arc::new(bucket), ObjectList::new(3), Uploader::of(0));
+        let mut chain = Self { store, bucket, clock, entries: Vec::new(), list, uploader };
         (0..objects).for_each(|_| chain.append(Vec::new()));
         chain
     }
 
+    /// A chain whose objects come from the leaders with these numbers.
+    pub(crate) fn of_uploaders(uploaders: &[u64]) -> Self {
+        let mut chain = Self::new(0);
+        for uploader in uploaders {
+            chain.uploader = Uploader::of(uploader << 32);
+            chain.append(Vec::new());
+        }
+        chain
+    }
+
+    /// Merges the objects from this one on. Returns the names of the committed inputs, which stay in the store.
+    pub(crate) fn merge_from(&mut self, first: usize) -> Vec<ObjectName> {
+        let content = |object| self.store.object(&self.key(object)).unwrap();
+        let last = self.entries.len() - 1;
+        let decode = |object| MergeInput::decode(KEY, &self.entries[object], &content(object)).unwrap();
+        let inputs: Vec<_> = (first..last).filter_map(decode).collect();
+        let (_, new) = decode_object(KEY, &self.entries[last].name, &content(last)).unwrap();
+        let (object, footer) = merge_objects(KEY, &inputs, (&content(last), &new), 1).unwrap().unwrap();
+        self.store.remove(&self.key(last));
+        let names = self.entries.drain(first..).take(inputs.len()).map(|entry| entry.name).collect();
+        self.entries.push(footer.entry);
+        self.list = footer.list;
+        self.store.insert(&self.key(first), object);
+        names
+    }
+
+    pub(crate) fn name(&self, object: usize) -> ObjectName {
+        self.entries[object].name
+    }
+
     pub(crate) fn append(&mut self, aborted: Vec<AbortedTransaction>) {
         let (previous, base) = self.entries.last().map_or((0, 0), |last| (last.name.id, last.name.end));
-        let name = ObjectName { generation: 1, base, end: base + 1000, leader_epoch: 1, id: previous + 1, previous };
+        let id = self.uploader.id_with(previous + 1);
+        let name = ObjectName { generation: 1, base, end: base + 1000, leader_epoch: 1, id, previous };
         let mut builder = ObjectBuilder::new(1, 0);
         builder.push(&[base, base + 2, base + 4].map(batch).concat()).unwrap();
         let (topic_name, producers, epochs) = ("t".to_owned(), Bytes::new(), Vec::new());
@@ -61,7 +95,7 @@ impl Chain {
         let (object, footer) = builder.finish(KEY, name, &self.list, state, 0).unwrap();
         self.entries.push(footer.entry);
         self.list = footer.list;
-        self.store.insert(&self.key(previous as usize), object);
+        self.store.insert(&self.key(self.entries.len() - 1), object);
         // An earlier leader's upload of the same offsets was never committed.
         let orphan = object_key(KEY, &ObjectName { leader_epoch: 0, id: 999, ..name });
         self.store.insert(&format!("c/{orphan}"), Bytes::from_static(b"orphan"));
@@ -81,20 +115,6 @@ impl Chain {
             log_start: LogStart(log_start),
             objects,
         }
-    }
-
-    /// Stores an object that belongs to no chain, with one batch.
-    fn insert_stray(&self, name: ObjectName, batch_offset: Offset, end_epoch: i32) {
-        let mut builder = ObjectBuilder::new(1, 0);
-        builder.push(&batch(batch_offset)).unwrap();
-        let (topic_name, producers, epochs, aborted) = (String::new(), Bytes::new(), Vec::new(), Vec::new());
-        let state = FooterState { topic_name, log_start: LogStart(0), end_epoch, producers, epochs, aborted };
-        let (object, _) = builder.finish(KEY, name, &ObjectList::new(2), state, 0).unwrap();
-        self.store.insert(&format!("c/{}", object_key(KEY, &name)), object);
-    }
-
-    async fn fallback_at(&self, offset: Offset) -> Option<ObjectName> {
-        fallback::find(&self.bucket, KEY, &self.state(0), offset).await.unwrap().map(|entry| entry.name)
     }
 
     async fn entries_from(&self, mut offset: Offset) -> Result<Vec<ObjectEntry>, RemoteError> {
@@ -185,37 +205,6 @@ async fn uploads_continue_after_several_losses_and_restored_objects_are_found_ag
     assert!(matches!(chain.entries_from(0).await, Err(RemoteError::Damaged { key, .. }) if key == chain.key(3)));
     chain.store.insert(&chain.key(3), predecessor);
     assert_eq!(chain.entries_from(0).await.unwrap(), chain.entries);
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_substitute_from_a_copy_of_the_cluster_is_ignored() {
-    let chain = Chain::new(5);
-    chain.store.remove(&chain.key(1));
-    let lost = chain.entries[1].name;
-    let [foreign, own] = [ObjectName { id: u64::MAX, ..lost }, lost].map(|name| ObjectName {
-        leader_epoch: SUBSTITUTE_EPOCH,
-        id: substitute_id(&name, 7),
-        previous: 0,
-        ..name
-    });
-    chain.insert_stray(foreign, 1000, 1);
-    assert_eq!(chain.fallback_at(1000).await, None);
-    assert_eq!(fallback::is_loss_replaced(&chain.bucket, KEY, &chain.state(0), 1000).await, Ok(false));
-    chain.insert_stray(own, 1000, 1);
-    assert_eq!(chain.fallback_at(1000).await, Some(own));
-    assert_eq!(fallback::is_loss_replaced(&chain.bucket, KEY, &chain.state(0), 1000).await, Ok(true));
-}
-
-#[tokio::test(start_paused = true)]
-async fn an_object_that_no_list_names_is_read_only_with_the_chains_epoch_and_without_a_rival() {
-    let chain = Chain::new(5);
-    chain.store.remove(&chain.key(3));
-    chain.store.remove(&chain.key(4));
-    let intact = chain.entries[1].name;
-    chain.insert_stray(ObjectName { end: 1006, id: 50, previous: 0, ..intact }, 1004, 0);
-    assert_eq!(chain.fallback_at(1000).await, Some(intact));
-    chain.insert_stray(ObjectName { end: 1005, id: 51, previous: 0, ..intact }, 1003, 1);
-    assert_eq!(chain.fallback_at(1000).await, None);
 }
 
 #[tokio::test(start_paused = true)]

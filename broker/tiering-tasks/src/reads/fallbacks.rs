@@ -95,9 +95,10 @@ impl RemoteReads {
                 (Answer::Ready { blocks: None, skipped }, _) if asked.offsets.end < query.offsets.end => {
                     (asked.offsets.end, *skipped)
                 }
-                (Answer::Failed(_), Some(entry)) => {
+                // The chain may be readable again, or a search may find another fallback for that offset.
+                (Answer::Failed(failure), Some(entry)) => {
                     known.remove(&entry.name);
-                    return (asked, answer);
+                    (failure.offset, failure.skipped)
                 }
                 (Answer::Failed(failure), None) if known.get(query.key, &query.state, failure.offset).is_some() => {
                     (failure.offset, failure.skipped)

@@ -9,6 +9,7 @@ use odradek_platform::threads::spawn_detached;
 
 use super::*;
 use crate::chain::tests::{Chain, KEY, batch, timestamp};
+use crate::fallback::tests::{flip, insert_substitute, key_of};
 
 fn start(chain: &Chain, settings: &[(&str, &str)]) -> Arc<RemoteReads> {
     let settings = settings.iter().map(|&(name, value)| (name.to_owned(), value.to_owned())).collect();
@@ -156,6 +157,34 @@ async fn the_quota_counts_blocks_that_no_reader_takes_and_accounts_take_turns() 
     assert!(matches!(read(&reads, &other).await, RemoteRead::Ready(_)));
     sleep(Duration::from_secs(3)).await;
     assert!((1..10).contains(&count_ready()));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_reader_takes_each_block_from_a_substitute_in_which_it_is_intact() {
+    let chain = Chain::new(3);
+    chain.store.remove(&chain.key(1));
+    for block in 0..3 {
+        flip(&chain, &insert_substitute(&chain, chain.name(1), block as u64 + 1), 2 - block);
+    }
+    let expected = (batches(0, 3000), RemoteRead::Gap { next_offset: 3000 });
+    assert_eq!(replay(&start(&chain, &[]), request(&chain, 0)).await, expected);
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_inputs_of_a_lost_merged_object_are_read_until_it_is_restored() {
+    let mut chain = Chain::of_uploaders(&[1, 2, 2, 2]);
+    let inputs = chain.merge_from(1);
+    let (reads, merged) = (start(&chain, &[]), chain.store.remove(&chain.key(1)).unwrap());
+    let missing = RemoteRead::Failed(RemoteError::Missing { key: chain.key(1) });
+    assert_eq!(replay(&reads, request(&chain, 0)).await, (batches(0, 3000), missing));
+
+    chain.store.insert(&chain.key(1), merged);
+    for input in &inputs {
+        chain.store.remove(&key_of(input));
+    }
+    sleep(Duration::from_mins(31)).await;
+    assert_eq!(replay(&reads, request(&chain, 0)).await, (batches(0, 4000), RemoteRead::Gap { next_offset: 4000 }));
+    assert_eq!(chain.bucket.stats().unreadable, Vec::<String>::new());
 }
 
 /// Uses the real clock, since a paused one would run ahead while another thread searches.

@@ -13,6 +13,7 @@ use odradek_tiering::bucket_manager::FlushStage;
 use odradek_tiering::merge::MergeRules;
 use odradek_tiering::retention::{local_expiry, needs_early_roll, segments_from};
 use odradek_tiering::upload::{LeaderFacts, LeaderSteps, TieredLeader, UploadKind, UploadPlan};
+use odradek_tiering::uploader::Uploader;
 
 use super::outcomes::{JobResult, Outcome};
 use super::{Leadership, Scheduler, Tracked};
@@ -52,7 +53,7 @@ impl Scheduler {
         self.continue_switch(&visit, &steps);
         let upload = self.upload_after_failure(key, tracked.leadership.as_deref(), &steps, visit.now);
         if let Some(plan) = self.queues.builds.admit(key, upload, visit.now) {
-            self.start_build(&visit, tracked.leadership.as_ref().expect("only a leader plans an upload"), plan);
+            self.start_build(&visit, tracked.leadership.as_mut().expect("only a leader plans an upload"), plan);
         }
         self.publish(&visit, &tracked, &steps);
         self.watch_upload(key, tracked.leadership.as_deref(), visit.facts.state.version);
@@ -151,13 +152,14 @@ impl Scheduler {
         let begin = || {
             Box::new(Leadership {
                 leader: TieredLeader::new(leader_epoch),
+                next_id: self.context.random.number(),
                 puts: Vec::new(),
                 build_error: None,
                 has_chain_vanished: false,
                 holds_removals: false,
             })
         };
-        let Leadership { leader, puts, build_error, has_chain_vanished, holds_removals } =
+        let Leadership { leader, puts, build_error, has_chain_vanished, holds_removals, .. } =
             &mut **tracked.leadership.get_or_insert_with(begin);
         if let Some((_, offset)) = self.requested_starts.remove(&key).filter(|(epoch, _)| *epoch == leader_epoch) {
             leader.retention.raise_start(offset.min(facts.high_watermark));
@@ -234,20 +236,23 @@ impl Scheduler {
         }
     }
 
-    fn start_build(&mut self, visit: &Visit, leadership: &Leadership, plan: UploadPlan) {
+    fn start_build(&mut self, visit: &Visit, leadership: &mut Leadership, plan: UploadPlan) {
+        let id = leadership.next_id;
+        leadership.next_id = id.wrapping_add(1);
         let (key, epoch, max_bytes) = (visit.key, leadership.leader.epoch(), self.rules.object_bytes as usize);
         let available =
             if plan.kind == UploadKind::Gap { 0 } else { visit.facts.reader.bytes_from(plan.position.base) as usize };
         let reserved_bytes = available.min(max_bytes.max(visit.settings.max_message_bytes as usize));
         let mut known = leadership.puts.iter().map(|(footer, _)| footer).chain(self.footers.get(key));
         let previous = known.find(|footer| Some(footer.entry) == plan.position.previous).cloned();
-        let merge = self.plan_merge(visit, &plan, previous.as_deref(), available as u64);
+        let merge = self.plan_merge(visit, &plan, Uploader::of(id), previous.as_deref(), available as u64);
         let reserved_bytes = reserved_bytes + merge.map_or(0, |(_, bytes)| bytes);
         let build = Build {
             context: Arc::clone(&self.context),
             replica: Arc::clone(&visit.replica),
             facts: visit.facts.clone(),
             leader_epoch: epoch,
+            id,
             plan,
             previous,
             failed: self.failed_uploads.object(key),
@@ -268,6 +273,7 @@ impl Scheduler {
         &self,
         visit: &Visit,
         plan: &UploadPlan,
+        uploader: Uploader,
         previous: Option<&Footer>,
         new_bytes: u64,
     ) -> Option<(MergeRules, usize)> {
@@ -279,6 +285,7 @@ impl Scheduler {
         }
         let min_inputs = self.context.settings.number("remote.log.merge.min.objects") as usize;
         let rules = MergeRules::new(min_inputs, self.rules.object_bytes, &visit.settings);
+        let rules = if state.phase.is_backup() { rules } else { rules.only_from(uploader) };
         let bytes = match previous {
             Some(head) => merges::memory_bytes(&rules.select(&head.list, state.log_start, new_bytes, visit.now_ms)),
             None => 2 * rules.max_bytes().min(state.stored_bytes()) as usize,

@@ -46,8 +46,8 @@ pub struct DraftParts {
     pub position: ChainPosition,
     /// The epoch of the uploading leader.
     pub leader_epoch: LeaderEpoch,
-    /// A random number, from which the object's id is derived.
-    pub random: u64,
+    /// The object's id, which names its [uploader](crate::uploader). 0 stands for 1.
+    pub id: u64,
     /// The committed log start.
     pub log_start: LogStart,
     /// The leader epochs of the log.
@@ -130,7 +130,7 @@ impl ObjectDraft {
             base: parts.position.base,
             end,
             leader_epoch: parts.leader_epoch,
-            id: parts.random.max(1),
+            id: parts.id.max(1),
             previous: parts.position.previous.map_or(0, |previous| previous.name.id),
         };
         let state = FooterState {
@@ -177,7 +177,7 @@ mod tests {
             topic_name: "orders".to_owned(),
             position: ChainPosition { generation: 1, base: 11, previous: None },
             leader_epoch: 3,
-            random: 0,
+            id: 0,
             log_start: LogStart(11),
             epochs: LeaderEpochs::new(epochs),
             producers: ProducerSnapshot::default(),

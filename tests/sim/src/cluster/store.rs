@@ -63,7 +63,7 @@ pub(super) fn describe_partition(key: TopicIdPartition) -> String {
 
 pub(super) fn describe_object(name: &ObjectName) -> String {
     let ObjectName { generation, base, end, leader_epoch, id, previous } = *name;
-    let (id, previous) = (id >> 48, previous >> 48);
+    let (id, previous) = (id as u16, previous as u16);
     format!("{base}..{end} (generation {generation}, epoch {leader_epoch}, id {id:04x} after {previous:04x})")
 }
 

@@ -1,0 +1,146 @@
+// SPDX-License-Identifier: Apache-2.0
+//! Collects the proof that a listed object contains the chain's records, even where lists are lost.
+//!
+//! The proof begins with the metadata, and only ever follows the names in proven objects. Where several consecutive objects are
+//! missing, it crosses the *hole* to an earlier object of the same [uploader](odradek_tiering::uploader), and continues with that
+//! object's list. Such a list may name the inputs of a later merge. So it shows where records are, but not which objects are
+//! live, and the bucket manager must not judge by it.
+use std::collections::VecDeque;
+
+use odradek_model::{BucketState, ObjectEntry, ObjectName, Offset, TieredObjects, TopicIdPartition};
+use odradek_tiering::keys::{ParsedKey, object_key, parse_key, partition_prefix};
+use odradek_tiering::substitute::is_substitute;
+use odradek_tiering::uploader::ProvenUploaders;
+
+use crate::bucket::{Bucket, RemoteError};
+use crate::chain;
+
+/// A lookup crosses at most this number of holes, each with about ten requests. A chain of a million objects has five levels of
+/// lists, and one run of lost objects leaves at most one hole in each.
+const MAX_HOLES: usize = 16;
+/// The lists after an offset in which the uploader of a substitute is looked for. They name 64 GiB of full objects.
+const MAX_SEARCHED_LISTS: usize = 256;
+/// A listing goes back over at least this number of keys, which is a merged object with the inputs of a whole group.
+const MIN_LISTED_KEYS: usize = 17;
+/// The objects that a listing returns. Only orphans and the inputs of merges overlap, and they are deleted after an hour.
+const MAX_CANDIDATES: usize = 64;
+
+/// What is proven about the objects around one offset.
+pub(crate) struct Membership<'a> {
+    bucket: &'a Bucket,
+    key: TopicIdPartition,
+    state: &'a BucketState,
+    uploaders: ProvenUploaders,
+    /// The first offset whose object has not been looked up yet.
+    next: Offset,
+    lookups: usize,
+    /// The nearest known object above the first hole that a lookup has met.
+    pub(crate) above_hole: Option<ObjectEntry>,
+}
+
+impl<'a> Membership<'a> {
+    /// Sends no request.
+    pub(crate) fn new(bucket: &'a Bucket, key: TopicIdPartition, state: &'a BucketState, offset: Offset) -> Self {
+        let mut uploaders = ProvenUploaders::default();
+        if let Some(TieredObjects { head, oldest, .. }) = &state.objects {
+            uploaders.add(&head.name);
+            uploaders.add(&oldest.name);
+        }
+        Self { bucket, key, state, uploaders, next: offset, lookups: 0, above_hole: None }
+    }
+
+    /// Whether an object that contains the offset has the chain's records. Fails only if the store is unavailable.
+    pub(crate) async fn proves(&mut self, name: &ObjectName) -> Result<bool, RemoteError> {
+        while !self.uploaders.proves(name) {
+            // A substitute may name the uploader of a later object, if its replica has found no list for the offset.
+            let is_exhausted = self.next >= if is_substitute(name) { self.state.tiered_end() } else { name.end };
+            if is_exhausted || self.lookups == MAX_SEARCHED_LISTS {
+                return Ok(false);
+            }
+            self.lookups += 1;
+            Box::pin(self.look_up_next()).await?;
+        }
+        Ok(true)
+    }
+
+    /// Adds the objects on the way to [`Self::next`], and moves that offset past the last of them.
+    async fn look_up_next(&mut self) -> Result<(), RemoteError> {
+        let (mut state, offset) = (*self.state, self.next);
+        for _ in 0..MAX_HOLES {
+            let unusable = match chain::look_up(self.bucket, self.key, &state, offset).await? {
+                Ok(entries) => {
+                    for entry in &entries {
+                        self.uploaders.add(&entry.name);
+                    }
+                    self.next = entries.last().map_or(Offset::MAX, |last| last.name.end);
+                    break;
+                }
+                Err(unusable) => unusable,
+            };
+            self.above_hole.get_or_insert(unusable.group);
+            self.uploaders.add(&unusable.group.name);
+            self.uploaders.add(&unusable.owner);
+            self.next = unusable.owner.end;
+            let Some(head) = self.cross_hole(offset, unusable.owner.base).await? else { break };
+            state.objects = state.objects.map(|objects| TieredObjects { head, ..objects });
+        }
+        Ok(())
+    }
+
+    /// The last proven object with a readable footer that ends above `offset`, and at or below `end`.
+    async fn cross_hole(&mut self, offset: Offset, end: Offset) -> Result<Option<ObjectEntry>, RemoteError> {
+        if end <= offset {
+            return Ok(None);
+        }
+        for (name, size) in list_objects(self.bucket, self.key, self.state, offset, end).await? {
+            if name.end <= end && self.uploaders.proves(&name) {
+                self.uploaders.add(&name);
+                match chain::read_footer(self.bucket, self.key, name, size).await {
+                    Err(RemoteError::Missing { .. } | RemoteError::Damaged { .. }) => {}
+                    result => return result.map(|footer| Some(footer.entry)),
+                }
+            }
+        }
+        Ok(None)
+    }
+}
+
+/// The last objects of the chain's generation that begin below `end` and end above `offset`, with the highest end first.
+/// Listings only run forwards, so this lists ever longer ranges before `end`, until it has seen enough keys.
+pub(crate) async fn list_objects(
+    bucket: &Bucket,
+    key: TopicIdPartition,
+    state: &BucketState,
+    offset: Offset,
+    mut end: Offset,
+) -> Result<Vec<(ObjectName, u64)>, RemoteError> {
+    let key_before =
+        |base| object_key(key, &ObjectName { generation: state.generation, base, ..ObjectName::default() });
+    let (prefix, mut found) = (partition_prefix(key), Vec::new());
+    let (mut span, mut listed_keys) = (256_i64, 0);
+    while end > 0 && listed_keys < MIN_LISTED_KEYS {
+        let start = end.saturating_sub(span).max(0);
+        let (mut after, last, mut in_range) = (key_before(start), key_before(end), VecDeque::new());
+        while after < last {
+            let mut page = bucket.list(&prefix, Some(&after)).await?;
+            for listed in page.iter().take_while(|listed| listed.key < last) {
+                listed_keys += 1;
+                if let ParsedKey::Object(_, name) = parse_key(&listed.key)
+                    && offset < name.end
+                    && name.end <= state.tiered_end()
+                {
+                    if found.len() + in_range.len() == MAX_CANDIDATES {
+                        in_range.pop_front();
+                    }
+                    in_range.push_back((name, listed.size));
+                }
+            }
+            let Some(listed) = page.pop() else { break };
+            after = listed.key;
+        }
+        found.extend(in_range);
+        (end, span) = (start, span.saturating_mul(16));
+    }
+    found.sort_by_key(|(name, _)| std::cmp::Reverse(name.end));
+    Ok(found)
+}
