@@ -38,8 +38,8 @@ pub struct SecureRequest {
     pub state: Arc<BucketState>,
     /// Their offsets.
     pub offsets: Range<Offset>,
-    /// The broker has seen unreadable objects below this offset, so their footers are no sufficient proof.
-    pub damage_end: Offset,
+    /// Below this offset, the blocks of the objects have to be read too, and not only their footers.
+    pub verify_end: Offset,
     /// The log with these records, if it is open.
     pub log: Option<LocalLog>,
 }

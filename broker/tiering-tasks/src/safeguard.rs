@@ -1,11 +1,12 @@
 // SPDX-License-Identifier: Apache-2.0
 //! Makes sure that the bucket contains uploaded records before their local copy is deleted.
 //!
-//! *Securing* an offset means reading the footer of its object. If that object is missing or damaged, or no list leads to it, the
+//! *Securing* an offset means reading the footer of its object, and on request its blocks. If that object is missing or damaged, or no list leads to it, the
 //! replica looks for a [substitute](odradek_tiering::substitute), and otherwise uploads one from its log. Local deletion, the
 //! restart of a log and the removal of a moved replica all secure their records here.
 use std::ops::Range;
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use odradek_log::{LogReader, ProducerSnapshot, ReadError};
@@ -13,20 +14,20 @@ use odradek_metadata::BrokerSettings;
 use odradek_model::{BucketState, ObjectEntry, Offset, PARTITION_EPOCH_JUMP, Planted, TopicIdPartition};
 use odradek_platform::clock::{Clock, Random};
 use odradek_platform::threads::on_blocking_thread;
-use odradek_records::Batches;
 use odradek_replication_tasks::{LocalLog, MetadataCache, SecureError, SecureRequest};
 use odradek_tiering::keys::object_key;
 use odradek_tiering::substitute::{SUBSTITUTE_EPOCH, SizeComparison, is_substitute, matching_end, substitute_id};
 use odradek_tiering::upload::{ChainPosition, DraftError, DraftParts, ObjectDraft};
-use odradek_tiering::{ObjectBuilder, ObjectList, PlantedBug};
+use odradek_tiering::{FOOTER_READ_BYTES, ObjectBuilder, ObjectList, PlantedBug};
 use tokio::sync::Mutex;
+use tokio::time::Instant;
 
 use crate::bucket::{Bucket, RemoteError};
 use crate::log_reads::{FillError, fill, local_producers};
 use crate::{chain, fallback};
 
-/// The size of one read of an object. A larger block is read alone.
-const READ_BYTES: usize = 1 << 20;
+/// A step begins no further object after this time, so that its progress shows before the deletion counts as stalled.
+const STEP_TIME: Duration = Duration::from_secs(2);
 
 /// Secures records for all replicas of a broker. The replica manager owns it, so it must not hold the replicas.
 #[derive(Debug)]
@@ -36,7 +37,7 @@ pub(crate) struct Safeguard {
     pub(crate) metadata: Arc<MetadataCache>,
     pub(crate) clock: Arc<dyn Clock>,
     pub(crate) random: Arc<dyn Random>,
-    /// The limit for the batches of a substitute.
+    /// The limit for the batches of a substitute. A read of blocks takes up to half as much.
     pub(crate) max_bytes: usize,
     /// Held while a substitute is in memory. Waiting replicas take turns.
     pub(crate) turn: Mutex<()>,
@@ -92,7 +93,8 @@ impl Safeguard {
     /// Secures offsets from `from` on, and returns their end. Fails only if it cannot secure the first one.
     async fn advance(&self, request: &SecureRequest, from: Offset, is_final: bool) -> Result<Offset, RemoteError> {
         let (mut next, mut entries) = (from, Vec::new());
-        while next < request.offsets.end {
+        let deadline = Instant::now() + STEP_TIME;
+        while next < request.offsets.end && (next == from || Instant::now() < deadline) {
             match self.secure_object(request, next, &mut entries, is_final).await {
                 Ok(end) => next = end,
                 Err(error) if next == from => return Err(error),
@@ -132,7 +134,7 @@ impl Safeguard {
             }
         }
         let Some(entry) = entries.first().copied() else { return Ok(request.offsets.end) };
-        match verify_object(bucket, key, &entry, offset..request.damage_end).await {
+        match self.verify(request, &entry, offset).await {
             Ok(()) => Ok(entry.name.end),
             Err(error @ RemoteError::Unavailable(_)) => Err(error),
             Err(error) => {
@@ -141,9 +143,23 @@ impl Safeguard {
         }
     }
 
+    /// Reads the footer of the object that contains `offset`. Reads all its blocks too if the request asks for that, or if they
+    /// arrive together with the footer. An object that was given up passes, and so does a gap.
+    async fn verify(&self, request: &SecureRequest, entry: &ObjectEntry, offset: Offset) -> Result<(), RemoteError> {
+        let (bucket, key, ObjectEntry { name, size, record_bytes, .. }) = (&*self.bucket, request.key, *entry);
+        if record_bytes == 0 {
+            return Ok(());
+        }
+        let blocks = if offset < request.verify_end || size <= FOOTER_READ_BYTES { name.base..name.end } else { 0..0 };
+        match Box::pin(chain::verify_blocks(bucket, key, (name, size), blocks, self.max_bytes / 2)).await {
+            Err(RemoteError::Damaged { .. }) if chain::is_given_up(bucket, key, &name).await == Ok(true) => Ok(()),
+            result => result.map(drop),
+        }
+    }
+
     /// Verifies a substitute, and reports it if it is unreadable too.
     async fn is_intact(&self, request: &SecureRequest, entry: &ObjectEntry, from: Offset) -> Result<bool, RemoteError> {
-        let verified = verify_object(&self.bucket, request.key, entry, from..request.damage_end).await;
+        let verified = self.verify(request, entry, from).await;
         Ok(fallback::if_readable(verified.inspect_err(|error| self.bucket.report_unreadable(error)))?.is_some())
     }
 
@@ -282,24 +298,4 @@ fn compare_sizes(log: &LocalLog, state: &BucketState, Lost { entry, is_group }: 
 fn has_size(reader: &LogReader, offsets: Range<Offset>, bytes: u64) -> bool {
     let [before, all, after] = [offsets.end, offsets.start, offsets.end].map(|offset| reader.bytes_from(offset));
     (all.saturating_sub(after)..=all.saturating_sub(before)).contains(&bytes)
-}
-
-/// Reads the footer of an object, and its batches within `offsets`. An object that was given up passes, and so does a gap.
-async fn verify_object(
-    bucket: &Bucket,
-    key: TopicIdPartition,
-    entry: &ObjectEntry,
-    offsets: Range<Offset>,
-) -> Result<(), RemoteError> {
-    let ObjectEntry { name, size, record_bytes, .. } = *entry;
-    if record_bytes == 0 || chain::read_footer_unless_given_up(bucket, key, name, size).await?.is_none() {
-        return Ok(());
-    }
-    let mut offset = offsets.start;
-    while offset < name.end.min(offsets.end) {
-        let batches = chain::read_batches(bucket, key, name, size, offset, READ_BYTES).await?;
-        let last = Batches::new(&batches).map_while(Result::ok).last();
-        offset = last.map_or(name.end, |batch| batch.header.next_offset());
-    }
-    Ok(())
 }

@@ -87,6 +87,8 @@ struct Tracked {
     /// Uploaded offsets that stay on the volume, because their objects may be unreadable.
     last_copies: Option<Range<Offset>>,
     confirmation: Option<Confirmation>,
+    /// The highest end of all confirmations, including expired ones.
+    confirmed_end: Offset,
     /// Why the last attempt to restore from the head has failed.
     restore_error: Option<String>,
 }

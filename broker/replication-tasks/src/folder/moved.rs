@@ -12,10 +12,7 @@
 use std::sync::Arc;
 
 use odradek_disk::DiskError;
-use odradek_log::{
-    Log, LogError, LogOptions, LogSettings, read_first_offset, read_last_batch, read_topic_id,
-    read_unreadable_objects_end,
-};
+use odradek_log::{Log, LogError, LogOptions, LogSettings, read_first_offset, read_last_batch, read_topic_id};
 use odradek_metadata::Image;
 use odradek_model::{BrokerId, LeaderEpoch, Offset, Timestamp, TopicIdPartition, TopicSettings};
 use odradek_records::BatchHeader;
@@ -39,8 +36,6 @@ pub struct MovedReplica {
     pub proven_in: Option<LeaderEpoch>,
     /// The base offset of the first segment.
     first_offset: Offset,
-    /// See [`SecureRequest::damage_end`].
-    damage_end: Offset,
 }
 
 /// What has to happen next to the directory of a moved replica.
@@ -72,7 +67,8 @@ impl MovedReplica {
     pub(crate) fn secure_request(&self, image: &Image) -> Option<SecureRequest> {
         let state = image.tiered(self.key).filter(|state| state.objects.is_some())?;
         let offsets = self.first_offset..self.last_batch.map_or(Offset::MAX, |last| last.next_offset());
-        Some(SecureRequest { key: self.key, state: Arc::clone(state), offsets, damage_end: self.damage_end, log: None })
+        // The move may have removed all other copies too.
+        Some(SecureRequest { key: self.key, state: Arc::clone(state), offsets, verify_end: Offset::MAX, log: None })
     }
 
     /// Whether the leader's response proves that it has all records of the directory.
@@ -134,7 +130,6 @@ impl ReplicaFolder {
             last_batch: read_last_batch(disk, &dir)?,
             proven_in,
             first_offset: read_first_offset(disk, &dir)?.unwrap_or(Offset::MAX),
-            damage_end: read_unreadable_objects_end(disk, &dir).unwrap_or(Offset::MAX),
         }))
     }
 
@@ -198,7 +193,7 @@ mod tests {
 
     fn moved_with(last_batch: BatchHeader) -> MovedReplica {
         let (key, last_batch) = (TopicIdPartition { topic: TopicId::ZERO, partition: 0 }, Some(last_batch));
-        MovedReplica { name: String::new(), key, last_batch, proven_in: None, first_offset: 0, damage_end: 0 }
+        MovedReplica { name: String::new(), key, last_batch, proven_in: None, first_offset: 0 }
     }
 
     fn is_covered(own: &[u8], records: Vec<u8>) -> bool {

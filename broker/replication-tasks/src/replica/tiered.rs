@@ -57,7 +57,7 @@ impl TieredFacts {
             key,
             state: Arc::clone(&self.state),
             offsets: self.local_start.0..self.log_end,
-            damage_end: self.reader.unreadable_objects_end().unwrap_or(Offset::MAX),
+            verify_end: self.reader.unreadable_objects_end().unwrap_or(Offset::MAX),
             log: Some(LocalLog { reader: self.reader.clone(), epochs: self.epochs.clone(), end: self.log_end }),
         }
     }

@@ -3,8 +3,8 @@
 //!
 //! Just before a replica deletes uploaded segments, it *confirms* their objects with the [safeguard](crate::safeguard). So each
 //! replica finds a lost object by itself, and uploads its records again.
-//! A footer does not show a damaged block, so the log also stores up to which offset this broker has
-//! seen unreadable objects. Below that offset, a confirmation reads whole objects.
+//! A footer does not show a damaged block, so the leader reads whole objects. The log also stores up to which offset this broker
+//! has seen unreadable objects, and below that offset a follower reads them too.
 //!
 //! The broker tries that again after each back-off, which also keeps the alert raised. Local deletion continues once the object
 //! has a substitute, has been restored or given up, or its records have been deleted.
@@ -57,7 +57,7 @@ impl Scheduler {
         let Some(kept) = self.queues.object_checks.admit(key, tracked.last_copies.clone(), now) else { return };
         let Range { start, end } = kept;
         let (context, reader) = (Arc::clone(&self.context), facts.reader.clone());
-        let request = SecureRequest { offsets: start..start + 1, damage_end: Offset::MAX, ..facts.secure_request(key) };
+        let request = SecureRequest { offsets: start..start + 1, verify_end: Offset::MAX, ..facts.secure_request(key) };
         self.start(async move {
             if let Err(error) = finished(context.run_blocking(move || reader.raise_unreadable_objects_end(end))).await {
                 tracing::warn!(%error, "cannot store the offset of an unreadable object for the next start; retrying");
@@ -91,7 +91,11 @@ impl Scheduler {
                 bytes >= CONFIRMATION_BYTES
             });
             let up_to = last.map_or(wanted, |segment| segment.end.min(wanted));
-            let request = SecureRequest { offsets: from..up_to, ..facts.secure_request(key) };
+            let mut request = SecureRequest { offsets: from..up_to, ..facts.secure_request(key) };
+            // One reader for each object is enough, and a filling volume must not wait for the speed of the store.
+            if facts.leader_epoch.is_some() && !self.rules.is_volume_filling {
+                request.verify_end = Offset::MAX;
+            }
             let context = Arc::clone(&self.context);
             self.start(async move {
                 let end = context.safeguard.secure_prefix(&request).await.min(up_to);

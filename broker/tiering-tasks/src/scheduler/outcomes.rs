@@ -138,6 +138,7 @@ impl Scheduler {
             JobResult::Confirmed(confirmation) => {
                 if let Some(tracked) = self.tracked.get_mut(&key) {
                     tracked.confirmation = confirmation.or(tracked.confirmation);
+                    tracked.confirmed_end = tracked.confirmed_end.max(confirmation.map_or(0, |new| new.end));
                 }
                 self.queues.confirmations.finish(key, confirmation.is_some(), now);
             }

@@ -36,13 +36,19 @@ impl Scheduler {
         }
     }
 
-    /// Expects the local start to rise until it has reached `wanted`.
-    pub(super) fn watch_local_deletion(&self, key: TopicIdPartition, local_start: Offset, wanted: Offset) {
+    /// Expects the local start to rise until it has reached `wanted`. The objects of one segment can take minutes to read, so
+    /// their confirmation counts as progress too.
+    pub(super) fn watch_local_deletion(
+        &self,
+        key: TopicIdPartition,
+        local_start: Offset,
+        confirmed_end: Offset,
+        wanted: Offset,
+    ) {
         let (now, mut stalls) = (self.now(), self.context.replicas.stalls.lock());
         if local_start < wanted {
-            let situation =
-                "the replica waits for its turn, for the footers of the uploaded objects, or for the volume";
-            stalls.expect(key, ReplicaTask::LocalDeletion, local_start, situation, now);
+            let situation = "the replica waits for its turn, for the check of the uploaded objects, or for the volume";
+            stalls.expect(key, ReplicaTask::LocalDeletion, local_start.saturating_add(confirmed_end), situation, now);
         } else {
             stalls.finish(key, ReplicaTask::LocalDeletion);
         }

@@ -124,7 +124,7 @@ impl Scheduler {
         let expiry = local_expiry(segments, limit, &visit.settings, now_ms);
         let regular = expiry.end.max(log_start).min(limit);
         let start = self.early_starts.get(&key).map_or(regular, |early| (*early).clamp(regular, limit));
-        self.watch_local_deletion(key, local_start, start);
+        self.watch_local_deletion(key, local_start, tracked.confirmed_end, start);
         let start = self.confirm_objects(key, facts, segments, start, tracked, visit.now);
         let rolls = self.rules.is_volume_filling && needs_early_roll(segments, limit, self.rules.object_bytes);
         let wanted = (start > local_start || rolls).then_some(start);

@@ -3,11 +3,15 @@
 use std::sync::atomic::Ordering;
 
 use anyhow::ensure;
+use bytes::Bytes;
 use odradek_harness::{TIMEOUT, eventually_async, wait_until_async};
+use odradek_records::{BatchBuilder, BatchOptions};
 use odradek_wire::ErrorCode;
 use odradek_wire::messages::ElectionType;
 
 use super::cluster::{SHORT_LOCAL_RETENTION, TIERED, TieredCluster};
+use super::value;
+use crate::support::now_ms;
 
 const ONE_BATCH_SEGMENTS: (&str, &str) = ("internal.segment.bytes", "2500");
 
@@ -66,24 +70,64 @@ async fn a_moved_tiered_replica_uploads_a_lost_run_with_the_head_again() {
     tiered.cluster.kill_all().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn the_local_copy_of_a_tiered_object_with_an_intact_footer_stays_after_a_restart() {
-    let mut tiered = TieredCluster::one_broker(&[]).await;
-    let keys = upload_three_segments(&tiered, &[0]).await;
-    let content = tiered.store.memory.remove(&keys[1]).unwrap();
-    tiered.set_topic(&[SHORT_LOCAL_RETENTION]).await;
-    let file = tiered.cluster.configs[0].data_folder.join("t-0/unreadable-objects");
-    wait_until_async("the broker has stored its finding", || file.exists()).await;
-    tiered.shut_down(0).await;
+/// As [`upload_three_segments`], but each object is larger than the read of a footer.
+async fn upload_three_large_segments(tiered: &TieredCluster, replicas: &[usize]) -> Vec<String> {
+    tiered.store.rejects_substitutes.store(true, Ordering::Relaxed);
+    tiered.create(replicas, &[TIERED, ("internal.segment.bytes", "100000")]).await;
+    for base in [0, 80, 160] {
+        let mut builder = BatchBuilder::new(BatchOptions::default());
+        for offset in base..base + 80 {
+            builder.append(now_ms(), None, Some(value(offset).as_slice()), &[]);
+        }
+        tiered.append_at(base, builder.build()).await;
+    }
+    tiered.until_tiered_end(replicas[0], 240).await;
+    tiered.store.objects().into_iter().map(|object| object.key).collect()
+}
+
+fn with_damaged_block(content: &Bytes) -> Bytes {
     let mut damaged = content.to_vec();
     damaged[500] ^= 1;
-    tiered.store.memory.insert(&keys[1], damaged.into());
-    tiered.restart(0).await;
-    until_problem(&tiered, 0, "a block has a wrong checksum").await;
-    tiered.until_local_start(0, 2).await;
+    damaged.into()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_tiered_leader_and_a_moved_replica_find_a_damaged_block_that_no_consumer_has_read() {
+    for moves in [false, true] {
+        let mut tiered = TieredCluster::three_brokers(&[]).await;
+        let keys = upload_three_large_segments(&tiered, &[0]).await;
+        tiered.store.rejects_substitutes.store(false, Ordering::Relaxed);
+        tiered.store.memory.insert(&keys[1], with_damaged_block(&tiered.store.memory.object(&keys[1]).unwrap()));
+        let reader = usize::from(moves);
+        if moves {
+            tiered.move_to(&[reader]).await;
+        } else {
+            tiered.set_topic(&[SHORT_LOCAL_RETENTION]).await;
+        }
+        tiered.until_local_start(reader, 240).await;
+        tiered.until_fetch_returns_records(reader, 80).await;
+        tiered.assert_readable(reader, 0..240).await;
+        tiered.cluster.kill_all().await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_followers_copy_of_a_tiered_object_with_an_intact_footer_stays_after_a_restart() {
+    let mut tiered = TieredCluster::three_brokers(&[]).await;
+    let [leader, follower, _] = tiered.controller_first().await;
+    let keys = upload_three_large_segments(&tiered, &[leader, follower]).await;
+    let content = tiered.store.memory.remove(&keys[1]).unwrap();
+    tiered.set_topic(&[SHORT_LOCAL_RETENTION]).await;
+    let file = tiered.cluster.configs[follower].data_folder.join("t-0/unreadable-objects");
+    wait_until_async("the broker has stored its finding", || file.exists()).await;
+    tiered.shut_down(follower).await;
+    tiered.store.memory.insert(&keys[1], with_damaged_block(&content));
+    tiered.restart(follower).await;
+    until_problem(&tiered, follower, "a block has a wrong checksum").await;
+    tiered.until_local_start(follower, 80).await;
 
     tiered.store.memory.insert(&keys[1], content);
-    tiered.until_local_start(0, 6).await;
+    tiered.until_local_start(follower, 240).await;
     tiered.cluster.kill_all().await;
 }
 
