@@ -149,7 +149,10 @@ async fn delete(moved: &MovedReplica, replicas: &Replicas) -> bool {
     let (folder, doomed) = (Arc::clone(&replicas.folder), moved.clone());
     let deleted = on_blocking_thread(move || folder.delete_moved_replica(&doomed)).await;
     match &deleted {
-        Ok(()) => tracing::info!(directory = moved.name, "deleted the directory of a replica that has moved away"),
+        Ok(()) => tracing::info!(
+            directory = moved.name,
+            "deleted the directory of a replica that has moved away or was copied again"
+        ),
         Err(error) => tracing::warn!(%error, "cannot delete the directory of a moved replica; retrying later"),
     }
     deleted.is_ok()

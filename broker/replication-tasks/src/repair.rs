@@ -127,8 +127,8 @@ impl RepairTask {
 
     /// Deletes the directories that were kept while a log was copied again.
     async fn remove_old_directories(&self, key: TopicIdPartition) {
-        let folder = Arc::clone(&self.parts.replicas.folder);
-        if let Err(error) = on_blocking_thread(move || folder.remove_damaged_directories(key)).await {
+        let (folder, image) = (Arc::clone(&self.parts.replicas.folder), self.parts.replicas.image());
+        if let Err(error) = on_blocking_thread(move || folder.remove_damaged_directories(&image, key)).await {
             tracing::warn!(%error, "cannot remove the old directory of a repaired log; the next start retries");
         }
     }

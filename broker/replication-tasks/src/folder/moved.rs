@@ -8,7 +8,8 @@
 //! log contains the directory's last record.
 //!
 //! The new replicas of a tiered partition have not copied the uploaded records. So its directory is always renamed, and also
-//! stays until these records are known to be in the bucket.
+//! stays until these records are known to be in the bucket. The old directory of a damaged log that was copied again waits here
+//! for the same reason, and keeps its name.
 use std::sync::Arc;
 
 use odradek_disk::DiskError;
@@ -20,6 +21,7 @@ use odradek_wire::ErrorCode;
 use odradek_wire::private::ReadReplicaResponse;
 
 use super::ReplicaFolder;
+use super::repair_files::partition_of_damaged_directory;
 use super::set_aside::{SetAsideDirectory, delete_set_aside, former_name};
 use crate::repair_source::SecureRequest;
 
@@ -121,13 +123,18 @@ impl ReplicaFolder {
         proven_in: Option<LeaderEpoch>,
     ) -> Result<Option<MovedReplica>, DiskError> {
         let (disk, dir) = (self.disk.as_ref(), self.path.join(name));
-        let at = former_name(name).and_then(|former| self.partition_named(former));
-        let Some((at, topic)) = at.zip(read_topic_id(disk, &dir)?) else { return Ok(None) };
-        let key = TopicIdPartition { topic, partition: at.partition };
+        let (key, last_batch) = if let Some(key) = partition_of_damaged_directory(name) {
+            // An unreadable segment may be the reason why this log was replaced.
+            (key, read_last_batch(disk, &dir).ok().flatten())
+        } else {
+            let at = former_name(name).and_then(|former| self.partition_named(former));
+            let Some((at, topic)) = at.zip(read_topic_id(disk, &dir)?) else { return Ok(None) };
+            (TopicIdPartition { topic, partition: at.partition }, read_last_batch(disk, &dir)?)
+        };
         Ok(Some(MovedReplica {
             name: name.to_owned(),
             key,
-            last_batch: read_last_batch(disk, &dir)?,
+            last_batch,
             proven_in,
             first_offset: read_first_offset(disk, &dir)?.unwrap_or(Offset::MAX),
         }))
@@ -163,7 +170,11 @@ impl ReplicaFolder {
     /// Fails if the directory cannot be renamed or removed.
     pub(crate) fn delete_moved_replica(&self, moved: &MovedReplica) -> Result<(), DiskError> {
         let directory = SetAsideDirectory { name: moved.name.clone(), bytes: 0 };
-        match delete_set_aside(self.disk.as_ref(), &self.path, &directory) {
+        let deleted = match partition_of_damaged_directory(&moved.name) {
+            Some(_) => self.disk.remove_dir_all(&self.path.join(&moved.name)),
+            None => delete_set_aside(self.disk.as_ref(), &self.path, &directory),
+        };
+        match deleted {
             Err(error) if !error.is_not_found() => return Err(error),
             _ => self.change_set_aside(|all| all.retain(|listed| listed.name != moved.name)),
         }

@@ -142,13 +142,22 @@ impl ReplicaFolder {
             .collect())
     }
 
-    /// Removes the directories that [`Self::make_room_for_copy`] has left for one partition.
+    /// Removes the directories that [`Self::make_room_for_copy`] has left for one partition. The new log of a tiered partition
+    /// has skipped the uploaded records, so its old directories go to [`Self::take_moved`] instead, which secures them first.
     ///
     /// # Errors
     /// Fails if the data directory cannot be listed, or if a directory cannot be removed.
-    pub(crate) fn remove_damaged_directories(&self, key: TopicIdPartition) -> Result<(), DiskError> {
-        let kept = self.damaged_directories()?;
-        kept.iter().filter(|(of, _)| *of == key).try_for_each(|(_, path)| self.disk.remove_dir_all(path))
+    pub(crate) fn remove_damaged_directories(&self, image: &Image, key: TopicIdPartition) -> Result<(), DiskError> {
+        let has_objects = image.tiered(key).is_some_and(|state| state.objects.is_some());
+        for (_, path) in self.damaged_directories()?.into_iter().filter(|(of, _)| *of == key) {
+            match image.partition(key).zip(path.file_name()).filter(|_| has_objects) {
+                Some((partition, name)) => {
+                    self.moved.lock().push((name.to_string_lossy().into_owned(), Some(partition.leader_epoch)));
+                }
+                None => self.disk.remove_dir_all(&path)?,
+            }
+        }
+        Ok(())
     }
 }
 

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 //! What replicas keep, and how they go on, after the bucket has lost objects.
+use std::fs;
 use std::sync::atomic::Ordering;
 
 use anyhow::ensure;
@@ -239,5 +240,38 @@ async fn giving_up_a_tiered_head_aborts_the_transaction_whose_marker_is_lost() {
     // The new leader keeps its log, and its own marker takes offset 10.
     tiered.write(11..13).await;
     assert_eq!(tiered.consume(new, 0..13).await, [0, 1, 2, 3, 4, 5, 8, 9, 11, 12]);
+    tiered.cluster.kill_all().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_tiered_log_that_is_copied_again_uploads_the_records_of_a_lost_object_before_it_is_deleted() {
+    let mut tiered = TieredCluster::three_brokers(&[]).await;
+    let [new, old, _] = tiered.controller_first().await;
+    let keys = upload_three_segments(&tiered, &[old]).await;
+    tiered.store.rejects_substitutes.store(false, Ordering::Relaxed);
+    // The new leader begins at the tiered end, so the follower has the only local copy.
+    tiered.move_to(&[new, old]).await;
+    tiered.write(6..8).await;
+    tiered.until_tiered_end(old, 8).await;
+    tiered.shut_down(old).await;
+    tiered.store.memory.remove(&keys[1]).unwrap();
+    // The log cannot be opened, while its last segment is a link to itself.
+    let folder = tiered.cluster.configs[old].data_folder.clone();
+    let blocked = "00000000000000000006.log";
+    fs::remove_file(folder.join("t-0").join(blocked)).unwrap();
+    std::os::unix::fs::symlink(blocked, folder.join("t-0").join(blocked)).unwrap();
+    tiered.restart(old).await;
+    tiered.until_metric(old, "odradek_replica_repairs_total", |count| count >= 1).await;
+    tiered.until_local_start(old, 8).await;
+
+    let old_directory = || {
+        let mut paths = fs::read_dir(&folder).unwrap().map(|entry| entry.unwrap().path());
+        paths.find(|path| path.to_string_lossy().ends_with("-damaged"))
+    };
+    until_problem(&tiered, old, &keys[1]).await;
+    fs::remove_file(old_directory().unwrap().join(blocked)).unwrap();
+    wait_until_async("the old directory is deleted", || old_directory().is_none()).await;
+    tiered.until_fetch_returns_records(new, 2).await;
+    tiered.assert_readable(new, 0..8).await;
     tiered.cluster.kill_all().await;
 }
