@@ -134,6 +134,11 @@ impl JobQueue {
         }
     }
 
+    /// The partitions whose jobs are running.
+    pub(crate) fn running(&self) -> impl Iterator<Item = TopicIdPartition> {
+        self.running.iter().copied()
+    }
+
     pub(crate) fn is_running(&self, key: TopicIdPartition) -> bool {
         self.running.contains(&key)
     }

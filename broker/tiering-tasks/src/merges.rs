@@ -16,7 +16,7 @@ use crate::bucket::{Bucket, RemoteError};
 use crate::chain;
 
 /// How long the inputs may delay an upload. They have at most a mebibyte of records, and a stage of a flush lasts 75 s.
-const READ_TIMEOUT: Duration = Duration::from_secs(10);
+pub(crate) const READ_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The memory that a merge of these inputs takes: their responses, and their batches in the result.
 pub(crate) fn memory_bytes(inputs: &[ObjectEntry]) -> usize {

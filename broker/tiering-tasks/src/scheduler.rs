@@ -32,7 +32,7 @@ use self::failed_uploads::FailedUploads;
 use self::outcomes::Outcome;
 use crate::context::Context;
 use crate::footer_cache::FooterCache;
-use crate::job_queue::{BackOff, JobQueue, partitions_of};
+use crate::job_queue::{BackOff, JobQueue, MAX_RUNNING_JOBS, partitions_of};
 
 /// How long the controller may take for a batch of proposals. Their leaders repeat them afterwards.
 const PROPOSAL_TIMEOUT: Duration = Duration::from_secs(5);
@@ -279,7 +279,14 @@ impl Scheduler {
     fn next_turn(&mut self) -> Option<TopicIdPartition> {
         let now = self.now();
         let is_throttled = self.throttle.wait_until(now).is_some();
-        let has_room = |lane| !is_throttled && self.places.has_room(lane, self.footers.bytes());
+        // The failing topics get at most half of the builds, as they do of the places.
+        let lanes = self.queues.builds.running().map(|key| self.failed_uploads.lane_of(key.topic));
+        let has_share = lanes.filter(|lane| *lane == UploadLane::Failing).count() < MAX_RUNNING_JOBS / 2;
+        let has_room = |lane| {
+            !is_throttled
+                && (lane == UploadLane::Healthy || has_share)
+                && self.places.has_room(lane, self.footers.bytes())
+        };
         let has_failing_room = has_room(UploadLane::Failing) && !self.failed_uploads.is_empty();
         let may_build = has_room(UploadLane::Healthy) || has_failing_room;
         let [others @ .., builds] = self.queues.all();

@@ -3,7 +3,9 @@
 //!
 //! The object is dropped, and built again after the back-off. If that yields the same bytes, it keeps its key. Otherwise a
 //! store that fails after it has stored an object would be left with a further orphan after each attempt.
-use std::collections::BTreeMap;
+//!
+//! A build reads from the store too, and holds a place meanwhile. So a topic also counts as failing while such reads hang.
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use odradek_model::{MonotonicTime, ObjectName, TopicId, TopicIdPartition};
@@ -24,19 +26,31 @@ struct FailedUpload {
 pub(super) struct FailedUploads {
     back_off: BackOff,
     by_key: BTreeMap<TopicIdPartition, FailedUpload>,
+    /// The partitions whose last build has waited for a timeout.
+    hung_builds: BTreeSet<TopicIdPartition>,
 }
 
 impl FailedUploads {
     pub(super) fn new(back_off: BackOff) -> Self {
-        Self { back_off, by_key: BTreeMap::new() }
+        Self { back_off, by_key: BTreeMap::new(), hung_builds: BTreeSet::new() }
     }
 
     pub(super) fn is_empty(&self) -> bool {
-        self.by_key.is_empty()
+        self.by_key.is_empty() && self.hung_builds.is_empty()
     }
 
     pub(super) fn lane_of(&self, topic: TopicId) -> UploadLane {
-        if self.by_key.range(partitions_of(topic)).next().is_some() { UploadLane::Failing } else { UploadLane::Healthy }
+        let is_failing = self.by_key.range(partitions_of(topic)).next().is_some()
+            || self.hung_builds.range(partitions_of(topic)).next().is_some();
+        if is_failing { UploadLane::Failing } else { UploadLane::Healthy }
+    }
+
+    pub(super) fn set_hanging(&mut self, key: TopicIdPartition, has_hung: bool) {
+        if has_hung {
+            self.hung_builds.insert(key);
+        } else {
+            self.hung_builds.remove(&key);
+        }
     }
 
     pub(super) fn object(&self, key: TopicIdPartition) -> Option<SentObject> {

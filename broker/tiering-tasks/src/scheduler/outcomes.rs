@@ -68,6 +68,8 @@ pub(super) enum JobResult {
         plan: UploadPlan,
         place: UploadPlace,
         object: Result<(Bytes, Arc<Footer>), BuildError>,
+        /// Whether the build has taken as long as a read that the store does not answer.
+        has_hung: bool,
     },
     PutEnded {
         entry: ObjectEntry,
@@ -142,7 +144,9 @@ impl Scheduler {
                 }
                 self.queues.confirmations.finish(key, confirmation.is_some(), now);
             }
-            JobResult::Built { epoch, plan, place, object } => {
+            JobResult::Built { epoch, plan, place, object, has_hung } => {
+                let is_leader = self.leadership(key, epoch).is_some();
+                self.failed_uploads.set_hanging(key, has_hung && is_leader);
                 let built_in = (place.lane, place.bytes);
                 self.places.release(place);
                 let is_accepted = match object {

@@ -14,6 +14,7 @@ use odradek_tiering::merge::MergeRules;
 use odradek_tiering::retention::{local_expiry, needs_early_roll, segments_from};
 use odradek_tiering::upload::{LeaderFacts, LeaderSteps, TieredLeader, UploadKind, UploadPlan};
 use odradek_tiering::uploader::Uploader;
+use tokio::time::Instant;
 
 use super::outcomes::{JobResult, Outcome};
 use super::{Leadership, Scheduler, Tracked};
@@ -88,6 +89,7 @@ impl Scheduler {
         self.footers.remove(key);
         self.proposals.remove(&key);
         self.failed_uploads.remove(key);
+        self.failed_uploads.set_hanging(key, false);
         self.finish_tasks(key);
         let mut report = self.context.report.lock();
         report.backlogs.remove(&key);
@@ -147,6 +149,7 @@ impl Scheduler {
         if tracked.leadership.take_if(|known| Some(known.leader.epoch()) != facts.leader_epoch).is_some() {
             self.footers.remove(key);
             self.proposals.remove(&key);
+            self.failed_uploads.set_hanging(key, false);
         }
         let Some(leader_epoch) = facts.leader_epoch else { return LeaderSteps::default() };
         let begin = || {
@@ -261,9 +264,11 @@ impl Scheduler {
             merge: merge.map(|(rules, _)| rules),
         };
         let place = self.places.take(self.failed_uploads.lane_of(key.topic), reserved_bytes);
+        let timeout = self.context.bucket.timeout().min(merges::READ_TIMEOUT);
         self.start(async move {
+            let started = Instant::now();
             let object = Box::pin(build.run()).await.map(|(bytes, footer)| (bytes, Arc::new(footer)));
-            Outcome::of(key, JobResult::Built { epoch, plan, place, object })
+            Outcome::of(key, JobResult::Built { epoch, plan, place, object, has_hung: started.elapsed() >= timeout })
         });
     }
 

@@ -2,7 +2,9 @@
 //! New, failed and damaged replicas of a tiered partition.
 use std::fs;
 use std::os::unix::fs::FileExt as _;
+use std::sync::Arc;
 
+use odradek_harness::wait_until_async;
 use odradek_records::BatchOptions;
 use odradek_wire::ErrorCode;
 use odradek_wire::messages::{ConfigResourceType, ElectionType};
@@ -10,7 +12,7 @@ use odradek_wire::messages::{ConfigResourceType, ElectionType};
 use super::TOPIC_SETTINGS;
 use super::cluster::{COPY_QUOTA, SHORT_LOCAL_RETENTION, TIERED, TieredCluster, bytes_of, pair, pair_bytes};
 use crate::losses::producer_id;
-use crate::support::produce;
+use crate::support::{create_on, produce};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_new_tiered_replica_copies_only_the_tail_without_the_store_and_recognises_a_retry() {
@@ -168,5 +170,42 @@ async fn the_local_copy_of_an_unreadable_tiered_object_stays_until_the_object_is
     // The earlier read has also tried the missing object, and the broker remembers such a failure for one back-off.
     tiered.until_fetch_returns_records(0, 4).await;
     tiered.assert_readable(0, 0..8).await;
+    tiered.cluster.kill_all().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn tiered_topics_whose_reads_hang_leave_half_of_the_builds_to_the_others() {
+    let settings = [
+        ("remote.log.request.timeout.ms", "500"),
+        ("remote.log.object.bytes", "100000"),
+        ("remote.log.upload.interval.ms", "1"),
+    ];
+    let mut tiered = TieredCluster::one_broker(&settings).await;
+    let topics = ["a", "b", "c", "d", "e", "f"];
+    let mut client = tiered.client().await;
+    for topic in topics {
+        create_on(&mut client, topic, &[0], &[TIERED]).await;
+        tiered.cluster.partition(0, topic, 0, |partition| partition.leader_id == 0).await;
+        assert_eq!(produce(&mut client, topic, pair(0, BatchOptions::default())).await.error_code, 0);
+    }
+    wait_until_async("each partition has an object", || tiered.store.objects().len() == topics.len()).await;
+    tiered.until_metric(0, "odradek_tiered_overdue_partitions", |count| count == 0).await;
+    // The first upload after a restart waits for the footer of the head.
+    tiered.restart(0).await;
+    let (waiting, mut client) = (Arc::new(()), tiered.client().await);
+    *tiered.store.hanging_reads.lock() = Some(Arc::clone(&waiting));
+    for topic in topics {
+        tiered.cluster.partition(0, topic, 0, |partition| partition.leader_id == 0).await;
+        assert_eq!(produce(&mut client, topic, pair(2, BatchOptions::default())).await.error_code, 0);
+    }
+    let requests = || tiered.store.requests_for_records().len();
+    let before = requests();
+    wait_until_async("each partition has retried", || requests() >= before + 2 * topics.len()).await;
+    // This test and the store hold the two other references.
+    wait_until_async("the partitions have retried again", || {
+        assert!(Arc::strong_count(&waiting) <= 2 + 2);
+        requests() >= before + 3 * topics.len()
+    })
+    .await;
     tiered.cluster.kill_all().await;
 }

@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 //! A store in memory that records its requests, and can leave them unanswered.
 use std::ops::Range;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use anyhow::ensure;
@@ -18,6 +19,8 @@ pub(super) struct RecordingStore {
     pub(super) requests: Mutex<Vec<StoreRequest>>,
     /// Whether uploads of substitutes fail, so that replicas have to keep the records of lost objects.
     pub(super) rejects_substitutes: AtomicBool,
+    /// If set, reads of objects with records are never answered. Each such read holds a clone while it waits.
+    pub(super) hanging_reads: Mutex<Option<Arc<()>>>,
     is_hanging: watch::Sender<bool>,
 }
 
@@ -51,6 +54,7 @@ impl RecordingStore {
             memory: MemoryStore::new(1),
             requests: Mutex::default(),
             rejects_substitutes: AtomicBool::new(false),
+            hanging_reads: Mutex::default(),
             is_hanging: watch::channel(false).0,
         }
     }
@@ -126,6 +130,19 @@ impl ObjectStore for RecordingStore {
     }
 
     fn get_range<'a>(&'a self, key: &'a str, range: Range<u64>) -> StoreFuture<'a, Bytes> {
+        let waiting = self.hanging_reads.lock().clone().filter(|_| parse_object_key(key.to_owned()).is_some());
+        if let Some(waiting) = waiting {
+            return self.forward(
+                Operation::Get,
+                key,
+                Some(range),
+                Box::pin(async move {
+                    let response = std::future::pending().await;
+                    drop(waiting);
+                    response
+                }),
+            );
+        }
         self.forward(Operation::Get, key, Some(range.clone()), self.memory.get_range(key, range))
     }
 
