@@ -296,13 +296,15 @@ happenings! {
         LastingFaultChecked,
         /// A broker reported work that the store kept refusing, with the store's message.
         RefusalReported,
-        /// A live object was missing or truncated permanently.
+        /// A live object was missing, truncated or corrupt permanently.
         ObjectLost,
         SubstituteUploaded,
         /// A replica had records of a lost object, and has kept them or uploaded them again.
         LastCopyChecked,
         /// The last consumers had to read the substitutes of a lost object.
         ObjectStaysLost,
+        /// A damaged substitute appeared beside an intact one.
+        SubstituteDamaged,
         ProposalLost,
         /// A fetch below the local start got neither records nor an error.
         RemoteReadPending,
@@ -332,6 +334,10 @@ happenings! {
     }
     /// Counted in those histories, but never required.
     TIERED_OPTIONAL {
+        /// A consumer got records of a lost merged object from one of its inputs.
+        MergedInputRead,
+        /// A broker could not prove the objects before lost ones, and an administrator has approved them.
+        UnprovenObjectsApproved,
         /// A leader replaced a chain that ended below its removal offset.
         ChainReplaced,
         /// A replica had records of a lost object, but another fault or compaction may have destroyed them.

@@ -30,7 +30,8 @@ const SEEDS: u64 = 14;
 /// Each exemption, the check that it replaces, and its highest share of both in per cent.
 const EXEMPTIONS: [(Happening, Happening, u64); 8] = [
     (Happening::LastingFaultExcused, Happening::LastingFaultChecked, 20),
-    (Happening::LastCopyExcused, Happening::LastCopyChecked, 60),
+    // 300 histories with lost objects needed it for 15 of 439 copies.
+    (Happening::LastCopyExcused, Happening::LastCopyChecked, 10),
     (Happening::AdoptionExcused, Happening::ChainAdopted, 5),
     (Happening::OrphanKept, Happening::LiveObjectAtEnd, 10),
     (Happening::LateObjectKept, Happening::ObjectOfDeletedTopicRemoved, 20),
@@ -95,6 +96,28 @@ fn a_lasting_partial_fault_of_the_store_stops_no_other_work_and_is_reported() {
 fn records_of_lost_objects_are_uploaded_again_before_their_replicas_move() {
     let expected = [Happening::SubstituteUploaded, Happening::LastCopyChecked, Happening::ObjectStaysLost];
     check_all(("ODRADEK_LOST_OBJECT_SEEDS", 3), with_lost_objects, run, &[&expected]);
+}
+
+#[test]
+fn records_of_lost_objects_are_read_from_the_inputs_of_their_merges() {
+    let profile_of = |seed| quiet(seed, Records, Calm, TieredProfile::with_lost_merges);
+    check_all(("ODRADEK_LOST_OBJECT_SEEDS", 3), profile_of, run, &[&[Happening::MergedInputRead]]);
+}
+
+/// About one history in twenty needs an approval.
+#[test]
+fn records_of_lost_objects_leave_earlier_ones_readable_although_the_leader_changes() {
+    let profile_of = |seed| {
+        let adjust = |tiered| TieredProfile {
+            loses_objects: true,
+            group_size: 3,
+            upload_interval_ms: 500,
+            local_retention: LocalRetention::Bytes(0),
+            ..tiered
+        };
+        Profile { faults_ms: 12_000, ..quiet(seed, Records, Elections, adjust) }
+    };
+    check_all(("ODRADEK_LOST_OBJECT_SEEDS", 3), profile_of, run, &[&[Happening::ObjectLost]]);
 }
 
 /// A history in which only the network and the store fail, and nothing deletes records. `adjust` adds what a bug needs.

@@ -208,7 +208,14 @@ impl TieredProfile {
     fn with_lost_objects(self, random: &mut Random) -> Self {
         use LocalRetention::{Bytes, Millis};
         let local_retention = random.pick(&[Bytes(6_000), Bytes(RETENTION_BYTES), Millis(2_000)]);
-        Self { loses_objects: true, damages_objects: false, local_retention, ..self }
+        let usual = Self { loses_objects: true, damages_objects: false, local_retention, ..self };
+        if random.per_mille(250) { usual.with_lost_merges() } else { usual }
+    }
+
+    /// The inputs of a lost merged object are often the only copy of its records.
+    #[must_use]
+    pub fn with_lost_merges(self) -> Self {
+        Self { loses_objects: true, local_retention: LocalRetention::Bytes(0), ..self.with_frequent_merges() }
     }
 
     fn random(random: &mut Random, workload: TieredWorkload) -> Self {

@@ -7,6 +7,7 @@
 
 mod adoption;
 mod ending;
+mod fallback_reads;
 mod fetches;
 mod lasting_fault;
 mod logs;
@@ -254,6 +255,10 @@ impl World {
         self.sim.tally.add(Happening::TieringSwitchedOff, enters(BucketPhase::Disabled).into());
         let heads = earlier.and_then(|earlier| earlier.objects).zip(state.objects);
         let is_merged = heads.is_some_and(|(old, new)| new.head.replaces(&old.head));
+        if is_merged && heads.is_some_and(|(old, new)| new.head.name.leader_epoch != old.head.name.leader_epoch) {
+            let reason = "a leader has merged another leader's object, whose substitutes are now unproven".to_owned();
+            return Err(Violation::new(ViolationKind::InvalidObject, reason));
+        }
         self.sim.tally.add(Happening::ObjectsMerged, is_merged.into());
         self.sim.tally.add(Happening::ChainReplaced, (is_new_generation && state.objects.is_some()).into());
         Ok(())
@@ -264,6 +269,8 @@ impl World {
         let Some(tiered) = self.profile.tiered else { return };
         self.sim.schedule(WATCH_INTERVAL_MS, Event::WatchTieredReplicas);
         self.copy_volumes_if_due(&tiered);
+        self.note_restarted_holders();
+        self.approve_unproven_objects();
         if self.sim.is_healed() && self.awaits_last_switch() && !self.has_leader_above_tiered_end() {
             self.alter_tiered_topic(tiered.topic_settings(true));
         }

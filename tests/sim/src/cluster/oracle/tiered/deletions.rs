@@ -103,19 +103,23 @@ impl Tiered {
             let leaked = || violation(ViolationKind::ObjectLeaked, full_key, "is not needed, but stays in the bucket");
             match parse_full_key(full_key) {
                 ParsedKey::Object(key, name) if self.partitions[&key].chain.contains(&name.id) => {}
-                // Without the lost objects and their lists, the bucket manager cannot compare an orphan with the chain.
+                // Without the lost objects and their lists, the bucket manager cannot compare an orphan with the chain. Nor can it
+                // compare an input that was damaged after its merge had read it.
                 ParsedKey::Object(key, name)
                     if self.partitions[&key].state.is_some_and(|state| !is_expired(&state, &name))
-                        && self.partitions[&key].live_objects().iter().any(|(live, content)| {
+                        && (self.partitions[&key].live_objects().iter().any(|(live, content)| {
                             self.lost.contains(*live) && stored.get(*live) != Some(*content)
-                        }) =>
+                        }) || (self.lost.contains(full_key)
+                            && stored[full_key] != self.partitions[&key].objects[&name.id].content)) =>
                 {
                     tally.note(Happening::OrphanKept);
                 }
                 ParsedKey::Substitute(key, name) => {
                     let partition = &self.partitions[&key];
-                    let may_be_late = partition.substitutes[full_key].sent_at + profile.longest_write_ms()
-                        >= partition.topic_deleted_at;
+                    // No broker has sent an administrator's approval, or a damaged twin.
+                    let may_be_late = partition.substitutes.get(full_key).is_none_or(|substitute| {
+                        substitute.sent_at + profile.longest_write_ms() >= partition.topic_deleted_at
+                    });
                     let is_forgotten = may_be_late && !image.is_deleted_tiered_topic(key.topic);
                     if !partition.state.map_or(is_forgotten, |state| !is_expired(&state, &name)) {
                         return Err(leaked());

@@ -8,6 +8,8 @@ use bytes::Bytes;
 use odradek_model::{ObjectName, Offset, TopicIdPartition};
 use odradek_objects::MemoryStore;
 use odradek_records::Batches;
+use odradek_tiering::keys::object_key;
+use odradek_tiering::{ObjectBuilder, ObjectList};
 
 use super::TieredPartition;
 use crate::cluster::oracle::entries;
@@ -75,22 +77,58 @@ impl TieredPartition {
         Ok(())
     }
 
-    /// The offsets among `offsets` that have a live record, but no substitute in the bucket.
+    /// The substitutes of the chain's generation that are intact in the bucket, with their full keys.
+    fn intact_substitutes<'a>(&'a self, bucket: &'a MemoryStore) -> impl Iterator<Item = (&'a String, &'a Substitute)> {
+        self.substitutes.iter().filter(|(full_key, substitute)| {
+            self.state.is_some_and(|state| state.generation == substitute.name.generation)
+                && bucket.object(full_key).as_ref() == Some(&substitute.content)
+        })
+    }
+
+    /// The offsets of the chain's records within this range.
+    pub(in crate::cluster) fn record_offsets(&self, offsets: Range<Offset>) -> impl Iterator<Item = Offset> {
+        self.records.range(offsets.start..).map(|(offset, _)| *offset).take_while(move |offset| *offset < offsets.end)
+    }
+
+    /// The offsets of the chain's records within this range that no intact substitute contains.
     pub(in crate::cluster) fn records_without_substitute(
         &self,
         bucket: &MemoryStore,
         offsets: Range<Offset>,
     ) -> Vec<Offset> {
-        let stored = self.substitutes.iter().filter(|(full_key, substitute)| {
-            self.state.is_some_and(|state| state.generation == substitute.name.generation)
-                && bucket.object(full_key).is_some()
-        });
-        let covered: Vec<_> = stored.map(|(_, substitute)| substitute.name.base..substitute.name.end).collect();
-        let records = self.records.range(offsets.start..).map(|(offset, _)| *offset);
-        records
-            .take_while(|offset| *offset < offsets.end)
-            .filter(|offset| !covered.iter().any(|range| range.contains(offset)))
-            .collect()
+        let covered: Vec<_> = self.intact_substitutes(bucket).map(|(_, one)| one.name.base..one.name.end).collect();
+        self.record_offsets(offsets).filter(|offset| !covered.iter().any(|range| range.contains(offset))).collect()
+    }
+
+    /// Whether the bucket has an intact input of this merged object that contains the offset.
+    pub(in crate::cluster) fn has_input_at(&self, bucket: &MemoryStore, merged: &ObjectName, offset: Offset) -> bool {
+        self.objects.values().any(|input| {
+            let name = input.entry.name;
+            input.was_committed
+                && !input.is_deletion_sent
+                && name.generation == merged.generation
+                && name.end < merged.end
+                && (name.base..name.end).contains(&offset)
+                && bucket.object(&input.key).as_ref() == Some(&input.content)
+        })
+    }
+
+    /// For each intact substitute, a newer one whose first block is corrupt, with its full key. It is listed first.
+    pub(in crate::cluster) fn damaged_twins(
+        &self,
+        key: TopicIdPartition,
+        bucket: &MemoryStore,
+    ) -> Vec<(String, Bytes)> {
+        let twin = |(full_key, Substitute { name, content, .. }): (&String, &Substitute)| {
+            let (batches, footer) = odradek_tiering::decode_object(key, name, content).ok()?;
+            let (twin, mut builder) = (ObjectName { id: name.id >> 32 << 32, ..*name }, ObjectBuilder::new(1, 0));
+            builder.push(&batches).ok()?;
+            let created_ms = footer.entry.created_ms + 1;
+            let mut object = builder.finish(key, twin, &ObjectList::new(2), footer.state, created_ms).ok()?.0.to_vec();
+            object[0] ^= 1;
+            Some((full_key.replace(&object_key(key, name), &object_key(key, &twin)), object.into()))
+        };
+        self.intact_substitutes(bucket).filter_map(twin).collect()
     }
 
     /// The size of the live objects' batches from `offset` on, which is the end of an object.

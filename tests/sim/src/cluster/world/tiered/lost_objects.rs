@@ -6,13 +6,16 @@
 //! restores the objects that substitutes do not replace completely, so that the usual checks apply. The others stay lost, and
 //! consumers have to read their substitutes.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
+use std::path::Path;
 
 use bytes::Bytes;
 use odradek_model::{ObjectName, Offset, TopicIdPartition};
+use odradek_replication_tasks::folder::list_set_aside;
 use odradek_tiering::keys::ParsedKey;
 
+use crate::cluster::folder::DATA;
 use crate::cluster::profile::{LocalRetention, RETENTION, TieredProfile};
 use crate::cluster::store::{describe_key, parse_full_key};
 use crate::cluster::world::World;
@@ -33,9 +36,9 @@ struct Holder {
 }
 
 #[derive(Debug)]
-struct LostObject {
-    key: TopicIdPartition,
-    name: ObjectName,
+pub(super) struct LostObject {
+    pub(super) key: TopicIdPartition,
+    pub(super) name: ObjectName,
     content: Bytes,
     holders: Vec<Holder>,
 }
@@ -43,13 +46,15 @@ struct LostObject {
 #[derive(Debug, Default)]
 pub(super) struct LostObjects {
     /// By their full keys.
-    objects: BTreeMap<String, LostObject>,
+    pub(super) objects: BTreeMap<String, LostObject>,
+    /// The full keys under which an administrator has approved unproven objects.
+    pub(super) approvals: BTreeSet<String>,
     /// When each broker last asked for the footer of each object.
     pub(super) footer_reads: BTreeMap<(usize, String), u64>,
 }
 
 impl World {
-    /// Removes or truncates one live object, or a run of them. It is often among the newest, which the replicas still have.
+    /// Removes, truncates or corrupts one live object, or a run of them. It is often among the newest, which the replicas still have.
     pub(in crate::cluster) fn lose_objects(&mut self) {
         let (partitions, random) = (&self.oracle.tiered.partitions, &mut self.sim.random);
         let keys: Vec<_> = partitions
@@ -74,10 +79,15 @@ impl World {
             if self.tiered.bucket.object(&full_key).as_ref() != Some(&content) {
                 continue;
             }
-            if self.sim.random.per_mille(250) {
-                self.tiered.bucket.insert(&full_key, content.slice(..content.len() / 2));
-            } else {
-                self.tiered.bucket.remove(&full_key);
+            match self.sim.random.between(0, 5) {
+                0 => self.tiered.bucket.insert(&full_key, content.slice(..content.len() / 2)),
+                1 => {
+                    // This hits the first block, and leaves the footer intact.
+                    let mut flipped = content.to_vec();
+                    flipped[0] ^= 1;
+                    self.tiered.bucket.insert(&full_key, flipped.into());
+                }
+                _ => drop(self.tiered.bucket.remove(&full_key)),
             }
             let holders = self.find_holders(key, &full_key, &name);
             self.sim.trace(|| format!("store: {} is lost permanently; {holders:?}", describe_key(&full_key)));
@@ -97,6 +107,20 @@ impl World {
             (!is_confirmed && !offsets.is_empty()).then_some(Holder { id, boot_id, offsets })
         };
         (0..self.machines.len()).filter_map(holder).collect()
+    }
+
+    /// A loss of power may have destroyed a copy. What the replica still has afterwards, it has to keep like any other copy.
+    pub(super) fn note_restarted_holders(&mut self) {
+        let mut objects = std::mem::take(&mut self.tiered.lost.objects);
+        for (full_key, lost) in &mut objects {
+            for holder in lost.holders.iter_mut().filter(|one| self.machines[one.id].boot_id != one.boot_id) {
+                let current = self.find_holders(lost.key, full_key, &lost.name);
+                if let Some(current) = current.into_iter().find(|current| current.id == holder.id) {
+                    *holder = current;
+                }
+            }
+        }
+        self.tiered.lost.objects = objects;
     }
 
     /// The live objects that are still lost. A late PUT can bring one back.
@@ -124,6 +148,11 @@ impl World {
                 })
             })
         });
+        self.add_damaged_substitutes();
+        let losses: Vec<_> = self.live_losses().map(|(_, lost)| (lost.key, lost.name)).collect();
+        for (key, name) in losses {
+            self.read_lost_object(key, &name);
+        }
         let is_replaced = |lost: &LostObject| {
             let (partition, offsets) = (&self.oracle.tiered.partitions[&lost.key], lost.name.base..lost.name.end);
             // The offsets without records are read from the bucket too.
@@ -143,25 +172,30 @@ impl World {
     fn check_last_copies(&self, lost: &LostObject, tally: &mut Tally) -> Result<(), Violation> {
         let LostObject { key, ref holders, .. } = *lost;
         for Holder { id, boot_id, offsets } in holders {
-            // A replica of a compacted topic may have other batches than the lost object, or have to copy its log again.
-            if self.machines[*id].boot_id != *boot_id
-                || self.was_ever_damaged(*id, key)
-                || self.is_beyond_budget(key)
-                || self.oracle.records.is_compacted(key)
-            {
-                tally.note(Happening::LastCopyExcused);
-                continue;
-            }
             let missing =
                 self.oracle.tiered.partitions[&key].records_without_substitute(&self.tiered.bucket, offsets.clone());
-            if let Some(offset) = missing.into_iter().find(|offset| !self.is_within_local_retention(*id, key, *offset))
-            {
+            let Some(offset) = missing.into_iter().find(|offset| !self.is_within_local_retention(*id, key, *offset))
+            else {
+                tally.note(Happening::LastCopyChecked);
+                continue;
+            };
+            // Another fault may have destroyed the copy, or the log may have diverged from the chain.
+            let may_be_gone =
+                self.machines[*id].boot_id != *boot_id || self.was_ever_damaged(*id, key) || self.is_beyond_budget(key);
+            // A replica of a compacted topic may have other batches than the lost object, and then only keeps them.
+            if !(may_be_gone || (self.oracle.records.is_compacted(key) && self.may_store(*id, key, offset))) {
                 let reason = format!("broker {id} had offset {offset}, which it has neither kept nor uploaded again");
                 return Err(Violation::new(ViolationKind::LastCopyDeleted, reason));
             }
-            tally.note(Happening::LastCopyChecked);
+            tally.note(Happening::LastCopyExcused);
         }
         Ok(())
+    }
+
+    /// Whether the broker's replica has the offset, or its volume has the directory of a moved replica.
+    fn may_store(&self, id: usize, key: TopicIdPartition, offset: Offset) -> bool {
+        self.tiered_facts(id, key).is_some_and(|facts| (facts.local_start.0..facts.log_end).contains(&offset))
+            || list_set_aside(&self.machines[id].disk, Path::new(DATA)).is_ok_and(|all| !all.is_empty())
     }
 
     /// Whether the broker's replica has the offset, and is not due to delete it. Clock steps make the ages of segments unreliable.
