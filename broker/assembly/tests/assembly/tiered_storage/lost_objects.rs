@@ -275,3 +275,18 @@ async fn a_tiered_log_that_is_copied_again_uploads_the_records_of_a_lost_object_
     tiered.assert_readable(new, 0..8).await;
     tiered.cluster.kill_all().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_tiered_leader_that_has_all_records_fills_an_emptied_store_again() {
+    let mut tiered = TieredCluster::one_broker(&[]).await;
+    for key in upload_three_segments(&tiered, &[0]).await {
+        tiered.store.memory.remove(&key).unwrap();
+    }
+    tiered.store.rejects_substitutes.store(false, Ordering::Relaxed);
+    tiered.write(6..8).await;
+    tiered.until_tiered_end(0, 8).await;
+    tiered.set_topic(&[SHORT_LOCAL_RETENTION]).await;
+    tiered.until_local_start(0, 8).await;
+    tiered.assert_readable(0, 0..8).await;
+    tiered.cluster.kill_all().await;
+}
