@@ -123,7 +123,6 @@ pub use small_segments::SmallSegments;
 pub use start_space::{DELETED_SUFFIX, prepare_space_for_start};
 pub use tiered_reads::SegmentSpan;
 pub use time_search::TimestampAndOffset;
-pub use unreadable_objects::read_unreadable_objects_end;
 pub use verification::{SegmentVerification, VerificationStep, VerifiedSegment};
 pub use volume::LogVolume;
 pub use volume_reserve::VolumeReserve;

@@ -5,26 +5,21 @@
 
 use crate::checkpoint::{checkpoint_lines, checkpoint_text};
 use crate::reader::LogReader;
-use odradek_disk::{Disk, DiskError, read_small_file, write_file_durably};
+use odradek_disk::{DiskError, read_small_file, write_file_durably};
 use odradek_model::Offset;
-use std::path::Path;
 
 const FILE_NAME: &str = "unreadable-objects";
 /// Size limit of the file, which has two short lines and an offset.
 const MAX_FILE_BYTES: usize = 64;
-
-/// [`LogReader::unreadable_objects_end`] of the log in `dir`, which need not be open. Blocks.
-pub fn read_unreadable_objects_end(disk: &dyn Disk, dir: &Path) -> Option<Offset> {
-    let Some(bytes) = read_small_file(disk, &dir.join(FILE_NAME), MAX_FILE_BYTES).ok()? else { return Some(0) };
-    checkpoint_lines(&bytes).into_iter().flatten().find_map(|line| line.parse().ok())
-}
 
 impl LogReader {
     /// The highest end offset of an object that was found unreadable while this log had its records, or 0. Returns `None`
     /// if the file is corrupt or cannot be read. Blocks.
     pub fn unreadable_objects_end(&self) -> Option<Offset> {
         let directory = &self.shared.directory;
-        read_unreadable_objects_end(&*directory.disk, &directory.path)
+        let path = directory.path.join(FILE_NAME);
+        let Some(bytes) = read_small_file(&*directory.disk, &path, MAX_FILE_BYTES).ok()? else { return Some(0) };
+        checkpoint_lines(&bytes).into_iter().flatten().find_map(|line| line.parse().ok())
     }
 
     /// Durably raises [`Self::unreadable_objects_end`] to at least `end`. Calls for one log must not overlap. Blocks.
