@@ -106,6 +106,14 @@ pub(crate) fn parse_swap(name: &str) -> Option<(Offset, Offset)> {
     Some((parse(base)?, parse(end)?)).filter(|(base, end)| base < end)
 }
 
+/// The name of the marker of skipped records, up to its generation.
+pub(crate) const SKIP_MARKER_PREFIX: &str = "skipped-in-generation-";
+
+/// The generation in the name of such a marker; `None` for other files.
+pub(crate) fn parse_skip_marker(name: &str) -> Option<u32> {
+    name.strip_prefix(SKIP_MARKER_PREFIX)?.parse().ok()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

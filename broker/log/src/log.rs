@@ -13,6 +13,7 @@ mod maintenance;
 mod properties;
 mod removals;
 mod shorten;
+mod skipped_records;
 mod tiered_state;
 
 pub use self::append::{AppendResults, LogAppendInfo};
@@ -51,7 +52,7 @@ use odradek_records::ValidatedBatch;
 use parking_lot::Mutex;
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicI64, Ordering};
+use std::sync::atomic::{AtomicI64, AtomicU32, Ordering};
 use std::sync::{Arc, OnceLock};
 
 /// Parameters of [`Log::open`].
@@ -132,6 +133,8 @@ pub struct Log {
     pub(crate) producers: ProducerStateManager,
     /// See [`Log::producers_known_from`].
     pub(crate) producers_known_from: Offset,
+    /// The generation in which the log has last skipped uploaded records, unless a deletion has raised its start since.
+    skipped_in: Option<u32>,
     pub(crate) snapshots: BTreeSet<Offset>,
     pub(crate) recovery_point: Offset,
     /// See [`Log::first_dirty_offset`].
@@ -326,6 +329,7 @@ impl Log {
             guard: ReadGuard::default(),
             damage: DamagedRanges::new(),
             remote_offsets: Mutex::new(settings.is_tiered.then_some(0..Offset::MAX)),
+            tiered_generation: AtomicU32::new(0),
             cut_index: Mutex::default(),
         });
         let mut log = Self {
@@ -342,6 +346,7 @@ impl Log {
             epochs: recovered.epochs,
             producers,
             producers_known_from: recovered.producers_known_from,
+            skipped_in: recovered.skipped_in,
             snapshots: recovered.snapshots,
             recovery_point,
             first_dirty_offset: 0,

@@ -26,7 +26,7 @@ use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::ops::Range;
 use std::path::Path;
-use std::sync::atomic::{AtomicI64, Ordering};
+use std::sync::atomic::{AtomicI64, AtomicU32, Ordering};
 use std::sync::{Arc, OnceLock};
 
 /// Size of the log's tail that is assumed to be in the page cache. The kernel evicts the newest pages last; 8 MiB
@@ -54,6 +54,8 @@ pub(crate) struct SharedState {
     pub(crate) damage: DamagedRanges,
     /// See [`LogReader::set_remote_offsets`].
     pub(crate) remote_offsets: Mutex<Option<Range<Offset>>>,
+    /// See [`LogReader::set_tiered_generation`].
+    pub(crate) tiered_generation: AtomicU32,
     /// Positions of intact batches in the cut files, by the first offset of the file and the base offset of the batch. It has at
     /// most one entry for each mebibyte of these files, which do not change while the log is open.
     pub(crate) cut_index: Mutex<BTreeMap<(Offset, Offset), u64>>,

@@ -78,6 +78,8 @@ pub(crate) struct RecoveredLog {
     pub(crate) producers: ProducerStateManager,
     /// The producer state lacks the batches below this offset.
     pub(crate) producers_known_from: Offset,
+    /// The generation in the marker of skipped records.
+    pub(crate) skipped_in: Option<u32>,
     pub(crate) snapshots: BTreeSet<Offset>,
     /// Whether all files are as a clean shutdown has left them.
     pub(crate) is_as_closed: bool,
@@ -171,7 +173,9 @@ impl LogLoader<'_> {
         loop {
             let mut files = self.list_files()?;
             files.suspected.clone_from(&suspected);
-            let loader = Self { log_start: self.stored_log_start(&files), ..*self };
+            // A repair of skipped records needs their leader epochs, even if the topic is no longer tiered.
+            let is_tiered = self.is_tiered || files.skipped_in.is_some();
+            let loader = Self { log_start: self.stored_log_start(&files), is_tiered, ..*self };
             match loader.attempt(files, lowest_check, on_progress)? {
                 Attempt::Loaded(log) => return Ok(*log),
                 Attempt::SkipDamage { damaged, next } => {
@@ -539,6 +543,7 @@ impl LogLoader<'_> {
             epochs: state.epochs,
             producers,
             producers_known_from,
+            skipped_in: files.skipped_in,
             snapshots,
             integrity: Integrity::of(files),
             report,
@@ -616,6 +621,7 @@ impl LogLoader<'_> {
             epochs,
             producers: ProducerStateManager::default(),
             producers_known_from: base,
+            skipped_in: files.skipped_in,
             snapshots: left,
             integrity: Integrity::of(files),
             report,

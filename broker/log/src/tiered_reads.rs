@@ -16,6 +16,7 @@ use std::collections::BTreeSet;
 use std::io;
 use std::ops::Range;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 /// The offsets, size and age of one segment.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -37,6 +38,11 @@ impl LogReader {
     /// epochs from the start of the range on, and writes no producer snapshot that lacks batches of the range. Does no I/O.
     pub fn set_remote_offsets(&self, offsets: Option<Range<Offset>>) {
         *self.shared.remote_offsets.lock() = offsets;
+    }
+
+    /// Tells the log to which generation the objects with these offsets belong. Does no I/O.
+    pub fn set_tiered_generation(&self, generation: u32) {
+        self.shared.tiered_generation.store(generation, Ordering::Relaxed);
     }
 
     /// Whether `offset` lies in a damaged range. Does no I/O.

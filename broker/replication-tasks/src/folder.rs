@@ -28,8 +28,8 @@ use odradek_log::{
 };
 use odradek_metadata::Image;
 use odradek_model::{
-    Account, BrokerEpoch, BrokerId, LeaderEpoch, NamedPartition, OFFSETS_TOPIC, Offset, Timestamp, TopicId, TopicName,
-    TopicPartition, TopicSettings,
+    Account, BrokerEpoch, BrokerId, BucketState, LeaderEpoch, NamedPartition, OFFSETS_TOPIC, Offset, Timestamp,
+    TopicId, TopicName, TopicPartition, TopicSettings,
 };
 use odradek_partition::{LocalBroker, Partition, PartitionSettings};
 use odradek_platform::health::LogRecovery;
@@ -176,8 +176,8 @@ pub struct ReplicaSpec<'a> {
     pub account: Account,
     /// The settings of the topic.
     pub settings: &'a TopicSettings,
-    /// Whether the partition is still leaving tiered storage, although its settings no longer say that it is tiered.
-    pub is_switching_off: bool,
+    /// The partition's state in the bucket; `None` if it was never tiered or backed up.
+    pub bucket_state: Option<&'a BucketState>,
     /// `producer.id.expiration.ms`.
     pub producer_id_expiration_ms: i64,
     /// The metadata of brokers that the replica needs.
@@ -195,8 +195,8 @@ pub struct OpenedLog {
     pub partition: Partition,
     /// What recovery found and changed.
     pub report: LogRecoveryReport,
-    /// Whether the checkpoints on disk have wrong offsets for it: those of another topic with its name, or offsets
-    /// above the log end. They must be written before anything is appended.
+    /// Whether the checkpoints on disk have wrong offsets for it: those of another topic with its name, offsets
+    /// above the log end, or a log start that was lowered. They must be written before anything is appended.
     pub has_stale_checkpoint: bool,
 }
 
@@ -405,7 +405,8 @@ impl ReplicaFolder {
             topic_id: spec.topic_id,
             settings: LogSettings {
                 producer_id_expiration_ms: spec.producer_id_expiration_ms,
-                is_tiered: spec.settings.tiering.is_enabled || spec.is_switching_off,
+                is_tiered: spec.settings.tiering.is_enabled
+                    || spec.bucket_state.is_some_and(|state| state.phase.is_switching_off()),
                 ..LogSettings::new(&simulation::adjusted(spec.settings.clone()))
             },
             had_clean_shutdown: (self.had_clean_shutdown && known != Some(KnownDir::TakenBack))
@@ -427,6 +428,13 @@ impl ReplicaFolder {
         if self.planted.has(PlantedBug::DamageForgotten) {
             self.clear_damage_marker(&at)?;
         }
+        // Before the replica has a role, since its followers would adopt a wrong log start at once.
+        let high_watermark = high_watermark.max(log.local_start().0);
+        let is_start_lowered = match spec.bucket_state {
+            Some(_) if self.planted.has(PlantedBug::SkippedRecordsTakenForDeleted) => false,
+            Some(state) => log.reclaim_skipped_records(state)?,
+            None => false,
+        };
         self.known_dirs().remove(&at);
         if is_new {
             // Not before the log is open: only this entry tells another attempt that a missing log has existed.
@@ -436,7 +444,8 @@ impl ReplicaFolder {
         log.charge_segments_to(Arc::clone(&self.small_segments), spec.account.clone());
         // A process that was killed between a truncation and its checkpoint leaves a recovery point above the log
         // end, a loss of power also a high watermark. The next start would take the log for damaged.
-        let has_stale_checkpoint = (is_new && self.is_checkpointed(&at))
+        let has_stale_checkpoint = is_start_lowered
+            || (is_new && self.is_checkpointed(&at))
             || recovery_point.max(high_watermark).max(first_dirty) > report.log_end_offset;
         let id = NamedPartition { id: spec.topic_id, topic_partition: at };
         let (local, settings) = (spec.local.clone(), PartitionSettings::new(spec.settings));

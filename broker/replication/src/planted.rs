@@ -26,6 +26,8 @@ pub enum PlantedBug {
     OnlyUrgentChangesListed,
     /// The requests of a session do not count as fetches of its idle partitions.
     IdleFetchesNotCounted,
+    /// A log that was restored from before a switch off takes its local start for the log start.
+    SkippedRecordsTakenForDeleted,
 }
 
 /// The planted bug that is switched on, if any.

@@ -12,7 +12,7 @@ use crate::error::{FlushError, LogError, ReadError};
 use crate::file_names::{FileKind, LEADER_EPOCH_CHECKPOINT};
 use crate::flush::FileToSync;
 use crate::log::Log;
-use crate::log::maintenance::MAX_DELETED_SEGMENTS;
+use crate::log::maintenance::{DeletedSegments, MAX_DELETED_SEGMENTS};
 use crate::partition_files::{read_producer_snapshot, write_producer_snapshot};
 use crate::seals::SEALS;
 use odradek_model::{Offset, Timestamp};
@@ -82,6 +82,7 @@ impl Log {
             return Ok(None);
         }
         self.shared.check(offset)?;
+        self.note_skipped_below(offset)?;
         match self.prepare_first_segment(offset, now_ms) {
             Ok(Some(base)) => {
                 let files = [FileKind::ProducerSnapshot.path(&self.dir, base), self.dir.join(LEADER_EPOCH_CHECKPOINT)];
@@ -89,8 +90,18 @@ impl Log {
                 Ok(Some(self.deletion_step(deletion, files)))
             }
             Err(error) if !error.is_no_space() || self.has_failed() => Err(error),
-            Ok(None) | Err(_) => self.advance_log_start(offset).map(|_| None),
+            Ok(None) | Err(_) => self.raise_local_start(offset).map(|_| None),
         }
+    }
+
+    /// Raises the local start to `offset` at once, for a log that is about to [restart](Self::restart_at) after uploaded records.
+    ///
+    /// # Errors
+    /// Fails like [`Self::advance_log_start`].
+    pub fn skip_uploaded_below(&mut self, offset: Offset) -> Result<DeletedSegments, LogError> {
+        self.check_writable()?;
+        self.note_skipped_below(offset)?;
+        self.raise_local_start(offset)
     }
 
     /// Takes the next step of a deletion. Returns `None` if it is complete, or if a truncation or a repair has cancelled it.

@@ -95,6 +95,7 @@ impl Log {
             }
         }
         let active_too = count == self.segments.len();
+        self.note_deleted_below(self.segments.get(count).map_or(self.end, |first| first.base_offset))?;
         // Delete sealed segments first: on a full disk, the roll needs their space.
         let mut deleted = self.delete_oldest_segments(count - usize::from(active_too))?;
         deleted.is_incomplete = count == MAX_DELETED_SEGMENTS;
@@ -171,6 +172,14 @@ impl Log {
     /// read-only, or on an I/O error.
     pub fn advance_log_start(&mut self, offset: Offset) -> Result<DeletedSegments, LogError> {
         self.check_writable()?;
+        if offset <= self.end {
+            self.note_deleted_below(offset)?;
+        }
+        self.raise_local_start(offset)
+    }
+
+    /// Raises the start of a writable log, whether the earlier records are deleted or uploaded.
+    pub(super) fn raise_local_start(&mut self, offset: Offset) -> Result<DeletedSegments, LogError> {
         let start = self.local_start().0;
         if offset > self.end {
             return Err(LogError::OffsetOutOfRange { offset, start, end: self.end });
@@ -388,9 +397,10 @@ impl Log {
     /// read-only, since memory and disk may differ.
     pub fn truncate_fully(&mut self, offset: Offset, now_ms: Timestamp) -> Result<(), LogError> {
         self.check_writable()?;
+        self.note_deleted_below(offset)?;
         if self.settings.is_tiered {
             // After a crash, recovery would take the old epochs for the epochs of the remote records.
-            return self.restart_at(offset, None, &LeaderEpochs::default(), now_ms);
+            return self.restart_with(offset, None, &LeaderEpochs::default(), now_ms);
         }
         self.run_truncation(|log| log.truncate_all(offset, now_ms))
     }

@@ -46,6 +46,18 @@ impl Log {
     ) -> Result<(), LogError> {
         assert!(epochs.entries().last().is_none_or(|last| last.start_offset < offset), "the epochs precede the log");
         self.check_writable()?;
+        self.note_skipped_below(offset)?;
+        self.restart_with(offset, producers, epochs, now_ms)
+    }
+
+    /// Restarts a writable log, whether the earlier records are deleted or uploaded.
+    pub(super) fn restart_with(
+        &mut self,
+        offset: Offset,
+        producers: Option<&ProducerSnapshot>,
+        epochs: &LeaderEpochs,
+        now_ms: Timestamp,
+    ) -> Result<(), LogError> {
         self.run_truncation(|log| {
             log.begin_restart()?;
             // The old records go first, since the new epochs could make diverging ones look valid.

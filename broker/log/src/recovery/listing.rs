@@ -4,7 +4,9 @@
 use crate::damage;
 use crate::damaged_ranges::{DAMAGED_SEGMENTS, DamagedRange, read_damaged_segments};
 use crate::error::LogError;
-use crate::file_names::{FileKind, LEADER_EPOCH_CHECKPOINT, REMOVAL_CHECKPOINT, is_cut_file, parse_swap};
+use crate::file_names::{
+    FileKind, LEADER_EPOCH_CHECKPOINT, REMOVAL_CHECKPOINT, is_cut_file, parse_skip_marker, parse_swap,
+};
 use crate::planted::PlantedBug;
 use crate::recovery::LogLoader;
 use crate::seals::{SEALS, SegmentSeal, StoredSeals};
@@ -44,6 +46,8 @@ pub(super) struct ListedFiles {
     pub(super) has_cut_files: bool,
     pub(super) has_epoch_checkpoint: bool,
     pub(super) has_removal_checkpoint: bool,
+    /// The generation in the marker of skipped records.
+    pub(super) skipped_in: Option<u32>,
     /// The content of `segment-seals`.
     pub(super) stored: StoredSeals,
     /// The seals that the sealed segments get, by base offset.
@@ -109,6 +113,7 @@ impl LogLoader<'_> {
         files.has_cut_files = entries.iter().any(|entry| is_cut_file(&entry.name));
         files.has_epoch_checkpoint = has(LEADER_EPOCH_CHECKPOINT);
         files.has_removal_checkpoint = has(REMOVAL_CHECKPOINT);
+        files.skipped_in = entries.iter().filter_map(|entry| parse_skip_marker(&entry.name)).max();
         if has(SEALS) {
             files.stored = StoredSeals::load(self.disk, self.dir)?;
         }

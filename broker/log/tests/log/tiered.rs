@@ -5,7 +5,7 @@ use std::path::Path;
 
 use odradek_disk::{Disk, Outage, SimulatedDisk};
 use odradek_log::{EpochEntry, LeaderEpochs, Log, LogSettings, ProducerSnapshot, RewriteProgress};
-use odradek_model::{LocalStart, Offset, ProducerIdAndEpoch};
+use odradek_model::{BucketPhase, BucketState, LocalStart, LogStart, Offset, ProducerIdAndEpoch, TieredPhase};
 
 use crate::harness::{
     DIR, NOW_MS, abort, delete_locally, new_log, open, options, produced, small_settings, transactional,
@@ -164,6 +164,47 @@ fn a_backfill_follows_the_log_start_and_hides_records_whose_markers_may_be_missi
     }
     assert!(log.segment_count() > 2, "the repair has had several steps");
     assert_eq!(reader.size_bytes(), source.bytes_from(2));
+}
+
+#[test]
+fn a_log_reclaims_skipped_records_in_a_later_generation_unless_a_deletion_explains_its_start() {
+    type Change = fn(&mut Log);
+    let skips: [Change; 3] = [
+        |log| delete_locally(log, 20, NOW_MS).expect("deleted"),
+        |log| assert!(log.skip_uploaded_below(20).is_ok()),
+        |log| log.restart_at(20, None, &LeaderEpochs::default(), NOW_MS).expect("restarted"),
+    ];
+    let expire = |log: &mut Log| {
+        log.set_settings(LogSettings { retention_bytes: Some(0), ..small_settings() });
+        log.apply_retention(NOW_MS, log.log_end_offset()).expect("applied");
+    };
+    let (disabled, active) = (BucketPhase::Disabled, BucketPhase::Tiered(TieredPhase::Active));
+    let cases: [(BucketPhase, u32, Change, bool); 7] = [
+        (disabled, 3, |_| {}, true),
+        (active, 5, |_| {}, true),
+        (active, 1, |_| {}, false),
+        (BucketPhase::Tiered(TieredPhase::Stopping), 3, |_| {}, false),
+        (disabled, 3, |log| assert!(log.advance_log_start(21).is_ok()), false),
+        (disabled, 3, |log| log.truncate_fully(50, NOW_MS).expect("restarted"), false),
+        (disabled, 3, expire, false),
+    ];
+    for (skip, (phase, generation, change, is_short)) in skips.iter().flat_map(|skip| cases.map(|case| (skip, case))) {
+        let (disk, mut log) = filled();
+        log.reader().set_tiered_generation(1);
+        skip(&mut log);
+        log.append(produced(END, 0, 0, 1, &[7; 200]), 2, NOW_MS).expect("appended");
+        log.reader().set_remote_offsets(None);
+        change(&mut log);
+        log.flush().expect("flushed");
+        let (start, end) = (log.local_start().0, log.log_end_offset());
+        drop(log);
+        disk.restart(Outage::PowerLossOfAllUnsynced);
+        let (mut log, _) = open(&disk, options(small_settings(), false, end, start));
+        let state = BucketState { phase, generation, version: 0, log_start: LogStart(5), objects: None };
+        assert_eq!(log.reclaim_skipped_records(&state).expect("no error"), is_short, "{state:?} at {start}");
+        let missing: Vec<_> = log.reader().damage().into_iter().flat_map(|damage| damage.offsets).collect();
+        assert_eq!(missing, (5..if is_short { 20 } else { 5 }).collect::<Vec<_>>());
+    }
 }
 
 #[test]

@@ -120,11 +120,17 @@ impl FollowerJob {
                     truncate(&mut log, to, diverging_epoch, now_ms, &mut changes)
                 }
             }
-            FollowerWork::TruncateFully { to } | FollowerWork::Restart { to, .. } if checkpointed > 0 => {
+            FollowerWork::TruncateFully { to } if checkpointed > 0 => {
                 // On a full volume the checkpoints need the space of these records.
                 advance_log_start(&mut log, high_watermark.min(to)).inspect(|()| changes.plan_truncation(0))
             }
             FollowerWork::TruncateFully { to } => truncate_fully(&mut log, to, checkpointed, now_ms, &mut changes),
+            FollowerWork::Restart { to, .. } if checkpointed > 0 => {
+                // These records free space for the checkpoints too, but they are not deleted from the partition.
+                let skipped = log.skip_uploaded_below(high_watermark.min(to));
+                drop(log.take_deleted_files());
+                skipped.map(|_| changes.plan_truncation(0)).map_err(FollowError::from)
+            }
             FollowerWork::Restart { to, producers, epochs } => {
                 let restarted = log.restart_at(to, ProducerSnapshot::decode(&producers).as_ref(), &epochs, now_ms);
                 restarted.inspect(|()| changes.record_truncation(&log)).map_err(FollowError::from)

@@ -33,6 +33,7 @@ impl Partition {
             Some(backup) => Some(Arc::new(BucketState { phase: BucketPhase::Disabled, objects: None, ..*backup })),
             None => state,
         };
+        self.reader.set_tiered_generation(self.tiered_state().map_or(0, generation));
         self.share_remote_offsets();
         if self.is_restoring() {
             // The phase returns if logs are lost during the restore, and the role change that follows is ignored.

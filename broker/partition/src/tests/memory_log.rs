@@ -319,6 +319,10 @@ impl MemoryLog {
         unreachable!("all logs start at 0")
     }
 
+    pub fn skip_uploaded_below(&mut self, _offset: Offset) -> Result<DeletedSegments, LogError> {
+        unreachable!("all logs start at 0")
+    }
+
     pub fn start_local_deletion(
         &mut self,
         _offset: Offset,
@@ -375,6 +379,8 @@ impl MemoryLog {
     pub fn close(&self) {}
 
     pub fn set_remote_offsets(&self, _offsets: Option<Range<Offset>>) {}
+
+    pub fn set_tiered_generation(&self, _generation: u32) {}
 
     pub fn is_damaged_at(&self, _offset: Offset) -> bool {
         false

@@ -382,7 +382,7 @@ impl ReplicaManager {
             index,
             account: topic.account.clone(),
             settings,
-            is_switching_off: topic.bucket_state(index).is_some_and(|state| state.phase.is_switching_off()),
+            bucket_state: topic.bucket_state(index).map(Arc::as_ref),
             producer_id_expiration_ms: self.settings.number("producer.id.expiration.ms"),
             local: self.local.clone(),
             is_new,

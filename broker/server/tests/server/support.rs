@@ -246,7 +246,7 @@ pub(crate) fn replica_spec<'a>(topic: &'a TopicName, settings: &'a TopicSettings
         account: Account::COMMON,
         settings,
         local,
-        is_switching_off: false,
+        bucket_state: None,
         producer_id_expiration_ms: 86_400_000,
         is_new,
         is_lost: false,
