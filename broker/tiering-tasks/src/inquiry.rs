@@ -47,10 +47,10 @@ pub(crate) async fn run(context: &Context, key: TopicIdPartition, state: &Bucket
     }
 }
 
-/// Asks the other assigned replicas from which offset on they have all records. `None` if the partition is deleted.
+/// Asks the other assigned replicas from which offset on they have all records. `None` if the partition has changed.
 pub(crate) async fn survey(context: &Context, key: TopicIdPartition, survey: &Survey) -> Option<Vec<ReplicaAnswer>> {
     let (mut answers, image) = (other_replicas(context, key)?, context.replicas.image());
-    let partition = image.partition(key)?;
+    let partition = image.partition(key).filter(|partition| partition.partition_epoch == survey.partition_epoch)?;
     answers.retain(|answer| survey.includes(partition, answer.broker));
     // No log contains this offset, so the replica reads nothing.
     let request =

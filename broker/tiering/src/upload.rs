@@ -20,7 +20,7 @@ use odradek_log::{LeaderEpochs, SegmentSpan};
 use odradek_metadata::TieredChange;
 use odradek_model::{
     BackupPhase, BrokerId, BucketPhase, BucketState, LeaderEpoch, LocalStart, MonotonicTime, ObjectEntry, ObjectName,
-    Offset, Planted, TieredPhase, Timestamp, TopicSettings,
+    Offset, PartitionEpoch, Planted, TieredPhase, Timestamp, TopicSettings,
 };
 
 use self::backup::Backup;
@@ -74,9 +74,14 @@ impl UploadRules {
 
 /// A leading replica at one moment.
 #[derive(Clone, Copy, Debug)]
+#[expect(clippy::struct_excessive_bools, reason = "independent facts")]
 pub struct LeaderFacts<'a> {
     /// The committed state.
     pub state: &'a BucketState,
+    /// The partition epoch in the published metadata.
+    pub partition_epoch: PartitionEpoch,
+    /// Whether a reassignment is still adding this replica.
+    pub is_being_added: bool,
     /// The settings of the topic.
     pub settings: &'a TopicSettings,
     /// The rules of the broker.

@@ -8,7 +8,8 @@
 use std::collections::BTreeSet;
 
 use odradek_model::{
-    BackupPhase, BrokerEpoch, BrokerId, BucketPhase, BucketState, LeaderEpoch, TieredPhase, TopicIdPartition,
+    BackupPhase, BrokerEpoch, BrokerId, BucketPhase, BucketState, LeaderEpoch, PartitionEpoch, TieredPhase,
+    TopicIdPartition,
 };
 use tracing::warn;
 
@@ -41,6 +42,8 @@ pub struct TieredProposal {
     pub key: TopicIdPartition,
     /// The epoch in which the sender leads the partition.
     pub leader_epoch: LeaderEpoch,
+    /// The partition epoch that the sender knows. Only the steps of switching off depend on it.
+    pub partition_epoch: PartitionEpoch,
     /// The version of the state on which the proposal is based.
     pub version: i64,
     /// What the leader asks for.
@@ -119,7 +122,12 @@ fn state_if_current<'a>(
         && partition.leader_epoch == proposal.leader_epoch;
     let is_leader = is_leader || settings.planted.has(PlantedBug::TieredEpochUnchecked);
     let is_current = state.version == proposal.version || settings.planted.has(PlantedBug::TieredVersionUnchecked);
-    (is_leader && is_current && state.phase != BackupPhase::Restoring).then_some(&**state)
+    // The leader's survey says nothing about a replica that has joined, restarted, or is no longer being removed since.
+    let ends_phase = matches!(&proposal.change, TieredChange::Commit(new) if new.phase != state.phase);
+    let is_outdated =
+        state.phase.is_switching_off() && ends_phase && partition.partition_epoch != proposal.partition_epoch;
+    let is_outdated = is_outdated && !settings.planted.has(PlantedBug::OutdatedSurveyAccepted);
+    (is_leader && is_current && !is_outdated && state.phase != BackupPhase::Restoring).then_some(&**state)
 }
 
 /// A correct leader passes these checks. They keep a leader's bug from making the bucket manager delete live objects.

@@ -38,6 +38,8 @@ pub enum PlantedBug {
     TieredEpochUnchecked,
     /// A late proposal replaces a newer tiered state.
     TieredVersionUnchecked,
+    /// A switch off goes on although the replicas have changed since the leader surveyed them.
+    OutdatedSurveyAccepted,
     /// A restored partition continues with the leader epoch of its source.
     RestoreKeepsEpochs,
     /// A restored partition goes into service as soon as one replica has downloaded its backup.
@@ -56,7 +58,8 @@ impl PlantedBug {
     pub const OF_RESTORES: [Self; 2] = [Self::OlderCopyTrusted, Self::KilledReplicaTrusted];
 
     /// The planted bugs that only tiered topics show.
-    pub const OF_TIERING: [Self; 2] = [Self::TieredEpochUnchecked, Self::TieredVersionUnchecked];
+    pub const OF_TIERING: [Self; 3] =
+        [Self::TieredEpochUnchecked, Self::TieredVersionUnchecked, Self::OutdatedSurveyAccepted];
 
     /// The planted bugs that only a restore from the bucket shows.
     pub const OF_BACKUPS: [Self; 2] = [Self::RestoreKeepsEpochs, Self::DownloadedByOneReplica];

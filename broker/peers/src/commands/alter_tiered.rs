@@ -21,6 +21,7 @@ pub(crate) fn alter_tiered_request(command: &AlterTiered) -> AlterTieredRequest 
             topic_id: proposal.key.topic.0,
             partition: proposal.key.partition,
             leader_epoch: proposal.leader_epoch,
+            partition_epoch: proposal.partition_epoch,
             state_version: proposal.version,
             ..ProposedTieredChange::default()
         };
@@ -61,7 +62,8 @@ fn decode_proposal(proposed: &ProposedTieredChange) -> Result<TieredProposal, Ma
         _ => return Err(MalformedMessage("kind of change")),
     };
     let key = TopicIdPartition { topic: TopicId(proposed.topic_id), partition: proposed.partition };
-    Ok(TieredProposal { key, leader_epoch: proposed.leader_epoch, version: proposed.state_version, change })
+    let ProposedTieredChange { leader_epoch, partition_epoch, state_version: version, .. } = *proposed;
+    Ok(TieredProposal { key, leader_epoch, partition_epoch, version, change })
 }
 
 fn decode_state(mut bytes: &[u8]) -> Option<BucketState> {
@@ -92,7 +94,9 @@ mod tests {
         let key = TopicIdPartition { topic: TopicId(uuid::Uuid::from_u128(5)), partition: 6 };
         let changes =
             [TieredChange::Commit(state), TieredChange::HandOver(BrokerId(7)), TieredChange::Conflict { id: 8 }];
-        let proposals = changes.map(|change| TieredProposal { key, leader_epoch: 9, version: 2, change }).into();
+        let proposals = changes
+            .map(|change| TieredProposal { key, leader_epoch: 9, partition_epoch: 12, version: 2, change })
+            .into();
         AlterTiered { broker_id: BrokerId(10), broker_epoch: 11, proposals }
     }
 

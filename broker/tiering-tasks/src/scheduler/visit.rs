@@ -171,8 +171,14 @@ impl Scheduler {
             leader.request_flush(facts.local_start, end);
         }
         let damage: Vec<_> = facts.reader.damage().into_iter().map(|damage| damage.offsets).collect();
+        let (image, id) = (self.context.replicas.image(), self.context.replicas.id);
+        let (partition_epoch, is_being_added) = image
+            .partition(key)
+            .map_or((-1, false), |partition| (partition.partition_epoch, partition.adding.contains(&id)));
         let leader_facts = LeaderFacts {
             state: &facts.state,
+            partition_epoch,
+            is_being_added,
             settings: &visit.settings,
             rules: &self.rules,
             local_start: facts.local_start,
@@ -207,7 +213,8 @@ impl Scheduler {
             events::report(|| [ReplicaEvent::RetentionApplied { key, start, size_bytes: None }]);
         }
         if let Some(change) = steps.proposal.take() {
-            self.proposals.insert(key, TieredProposal { key, leader_epoch, version: facts.state.version, change });
+            let version = facts.state.version;
+            self.proposals.insert(key, TieredProposal { key, leader_epoch, partition_epoch, version, change });
         }
         steps
     }

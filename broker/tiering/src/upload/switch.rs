@@ -10,7 +10,7 @@ use std::ops::Range;
 use odradek_metadata::PartitionImage;
 use odradek_model::BucketPhase::{Disabled, Tiered};
 use odradek_model::TieredPhase::{Active, Backfilling, Starting};
-use odradek_model::{BrokerId, BucketPhase, BucketState, LogStart, MonotonicTime, Offset};
+use odradek_model::{BrokerId, BucketPhase, BucketState, LogStart, MonotonicTime, Offset, PartitionEpoch};
 
 use super::{LeaderFacts, LeaderSteps, ReplicaAnswer, TieredLeader};
 use crate::PlantedBug;
@@ -24,6 +24,10 @@ const MAX_WAIT_MS: i64 = 300_000;
 pub struct Survey {
     /// An answer counts only from a replica that has applied this generation, since it deletes no further local records then.
     pub generation: u32,
+    /// The answers hold only in this partition epoch. Any change of the assignment or the ISR calls for a new survey.
+    pub partition_epoch: PartitionEpoch,
+    /// Whether a reassignment is still adding the leader's own replica.
+    is_leader_being_added: bool,
     /// The phase that the survey is to end.
     phase: BucketPhase,
     /// The leader's local start, but at least the log start.
@@ -54,7 +58,8 @@ impl Survey {
         }
         let reaches_leader = |offsets: &Range<Offset>| offsets.end >= self.start;
         let starts = answers.iter().filter_map(in_sync).filter(reaches_leader).map(|offsets| offsets.start);
-        let lowest = starts.fold(self.start, Offset::min);
+        let own = (!self.is_leader_being_added).then_some(self.start);
+        let lowest = starts.chain(own).min().unwrap_or(self.start);
         let may_begin_earlier = |answer: &&ReplicaAnswer| {
             answer.offsets.as_ref().is_none_or(|offsets| reaches_leader(offsets) && offsets.start < lowest)
         };
@@ -67,7 +72,8 @@ impl Survey {
 pub(super) struct Switch {
     step: (u32, BucketPhase),
     since: MonotonicTime,
-    verdict: Option<Result<Offset, BrokerId>>,
+    /// The result of the last survey, with its partition epoch.
+    verdict: Option<(PartitionEpoch, Result<Offset, BrokerId>)>,
 }
 
 impl Switch {
@@ -83,7 +89,7 @@ impl TieredLeader {
         else {
             return false;
         };
-        switch.verdict.insert(survey.judge(answers)).is_ok()
+        switch.verdict.insert((survey.partition_epoch, survey.judge(answers))).1.is_ok()
     }
 
     /// The state that completes a switch on, or the next step of a switch off. `None` while the leader has to wait.
@@ -101,9 +107,8 @@ impl TieredLeader {
                 return None;
             }
             Tiered(Backfilling) => (Disabled, self.survey(own_start, facts, steps)?),
-            _ if own_start == state.log_start.0 || self.planted.has(PlantedBug::SwitchIgnoresFollowers) => {
-                (Tiered(Backfilling), own_start)
-            }
+            _ if self.planted.has(PlantedBug::SwitchIgnoresFollowers) => (Tiered(Backfilling), own_start),
+            _ if own_start == state.log_start.0 && !facts.is_being_added => (Tiered(Backfilling), own_start),
             _ => (Tiered(Backfilling), self.survey(own_start, facts, steps)?),
         };
         Some(BucketState { phase, version: state.version + 1, ..state.starting_at(LogStart(start)) })
@@ -120,12 +125,14 @@ impl TieredLeader {
     fn survey(&mut self, start: Offset, facts: &LeaderFacts<'_>, steps: &mut LeaderSteps) -> Option<Offset> {
         let switch = self.enter(facts);
         let (generation, phase) = switch.step;
-        if let Some(Ok(start)) = switch.verdict {
+        let LeaderFacts { partition_epoch, is_being_added: is_leader_being_added, .. } = *facts;
+        if let Some((_, Ok(start))) = switch.verdict.filter(|(surveyed_in, _)| *surveyed_in == partition_epoch) {
             return Some(start);
         }
         let has_waited = switch.has_waited(facts);
-        steps.survey = Some(Survey { generation, phase, start, has_waited });
-        steps.switch_waits_for = switch.verdict.and_then(Result::err).filter(|_| has_waited && phase == Backfilling);
+        steps.survey = Some(Survey { generation, partition_epoch, is_leader_being_added, phase, start, has_waited });
+        steps.switch_waits_for =
+            switch.verdict.and_then(|(_, verdict)| verdict.err()).filter(|_| has_waited && phase == Backfilling);
         None
     }
 }
@@ -136,13 +143,28 @@ mod tests {
 
     use super::*;
 
-    /// The leader begins at offset 50.
+    const SURVEY: Survey = Survey {
+        generation: 3,
+        partition_epoch: 0,
+        is_leader_being_added: false,
+        phase: Tiered(Stopping),
+        start: 50,
+        has_waited: false,
+    };
+
     fn judge(phase: BucketPhase, has_waited: bool, answers: &[(bool, Option<Range<Offset>>)]) -> Result<Offset, i32> {
         let answers: Vec<_> = (1..)
             .zip(answers.iter().cloned())
             .map(|(id, (is_electable, offsets))| ReplicaAnswer { broker: BrokerId(id), is_electable, offsets })
             .collect();
-        Survey { generation: 3, phase, start: 50, has_waited }.judge(&answers).map_err(|broker| broker.0)
+        Survey { phase, has_waited, ..SURVEY }.judge(&answers).map_err(|broker| broker.0)
+    }
+
+    #[test]
+    fn the_log_start_does_not_rely_on_a_leader_that_a_cancellation_would_remove() {
+        let answers = [ReplicaAnswer { broker: BrokerId(1), is_electable: true, offsets: Some(70..90) }];
+        assert_eq!(SURVEY.judge(&answers), Ok(50));
+        assert_eq!(Survey { is_leader_being_added: true, ..SURVEY }.judge(&answers), Ok(70));
     }
 
     #[test]

@@ -22,6 +22,7 @@ struct Fixture {
     epochs: LeaderEpochs,
     waits_for_flush: bool,
     damage: Option<Range<Offset>>,
+    partition_epoch: PartitionEpoch,
     now_ms: Timestamp,
     objects: u64,
 }
@@ -46,6 +47,7 @@ impl Fixture {
             epochs: LeaderEpochs::default(),
             waits_for_flush: false,
             damage: None,
+            partition_epoch: 0,
             now_ms: 0,
             objects: 0,
         }
@@ -64,6 +66,8 @@ impl Fixture {
         let bytes_from = |offset: Offset| (end - offset.max(start)) as u64;
         let facts = LeaderFacts {
             state: &self.state,
+            partition_epoch: self.partition_epoch,
+            is_being_added: false,
             settings: &self.settings,
             rules: &self.rules,
             local_start: LocalStart(start),
@@ -153,6 +157,9 @@ fn a_switch_settles_at_the_local_start_even_during_a_conflict() {
         for phase in &phases[1..] {
             if let Some(survey) = fixture.visit().survey {
                 assert!(fixture.leader.conclude_survey(&survey, &[]));
+                fixture.partition_epoch += 1;
+                let repeated = fixture.visit().survey.expect("the replicas have changed");
+                assert!(fixture.leader.conclude_survey(&repeated, &[]));
             }
             fixture.commit();
             assert_eq!((fixture.state.phase, fixture.state.log_start), (*phase, LogStart(40)));

@@ -37,6 +37,9 @@ pub struct ProposedTieredChange {
     pub new_leader: i32,
     /// A positive random number.
     pub conflict_id: i64,
+    /// The partition epoch in which the sender has checked the other replicas, for a step of switching off.
+    #[wire(tag = 0, tagged = "0+")]
+    pub partition_epoch: i32,
 }
 
 /// Confirms that the controller has seen the proposals. The leader learns their outcomes from the metadata.

@@ -53,7 +53,8 @@ impl Cluster {
     fn tiered_command(&self, change: TieredChange) -> AlterTiered {
         let partition = self.partition("t", 0);
         let (broker_id, leader_epoch) = (partition.leader.expect("a leader"), partition.leader_epoch);
-        let proposal = TieredProposal { key: self.key("t", 0), leader_epoch, version: self.tiered().version, change };
+        let (partition_epoch, version) = (partition.partition_epoch, self.tiered().version);
+        let proposal = TieredProposal { key: self.key("t", 0), leader_epoch, partition_epoch, version, change };
         AlterTiered { broker_id, broker_epoch: self.epoch(broker_id.0), proposals: vec![proposal] }
     }
 
@@ -152,6 +153,20 @@ fn a_reassignment_removes_no_replica_before_a_switch_off_is_complete() {
         assert!(cluster.commit(&BucketState { phase, ..cluster.tiered() }));
     }
     assert_eq!(cluster.partition("t", 0).replicas.len(), 2);
+}
+
+#[test]
+fn a_switch_off_does_not_go_on_if_a_move_was_cancelled_after_the_survey() {
+    let mut cluster = with_object();
+    cluster.alter("t", "remote.log.delete.on.disable", Some("true")).expect("altered");
+    cluster.alter("t", ENABLE, None).expect("switched off");
+    for phase in [Tiered(Backfilling), Disabled] {
+        cluster.reassign("t", Some(&[1, 2])).expect("accepted");
+        let late = cluster.commit_command(&BucketState { phase, ..cluster.tiered() });
+        cluster.reassign("t", None).expect("cancelled");
+        assert!(!cluster.takes_effect(late));
+        assert!(cluster.commit(&BucketState { phase, ..cluster.tiered() }));
+    }
 }
 
 #[test]
