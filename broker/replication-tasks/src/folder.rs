@@ -106,6 +106,8 @@ pub struct ReplicaFolder {
     set_aside: Mutex<Arc<[SetAsideDirectory]>>,
     /// See [`Self::take_moved`].
     moved: Mutex<Vec<(String, Option<LeaderEpoch>)>>,
+    /// The names of the moved directories that hold no last copy of uploaded records, until they are deleted.
+    secured: Mutex<BTreeSet<String>>,
     planted: Planted,
 }
 
@@ -259,6 +261,7 @@ impl ReplicaFolder {
             known_dirs: Mutex::default(),
             set_aside: Mutex::default(),
             moved: Mutex::default(),
+            secured: Mutex::default(),
             planted: Planted::default(),
         })
     }

@@ -51,7 +51,9 @@ pub(crate) async fn run(replicas: Arc<Replicas>, replication: Arc<Replication>) 
         for moved in std::mem::take(&mut pending) {
             // Securing comes first, since the proof from the bucket may need the records that it uploads.
             let image = replicas.image();
-            let is_covered = Box::pin(is_secured(&moved, &image, &replicas, &mut has_store_failed)).await
+            let is_in_bucket = Box::pin(is_secured(&moved, &image, &replicas, &mut has_store_failed)).await;
+            replicas.folder.note_secured(&moved.name, is_in_bucket);
+            let is_covered = is_in_bucket
                 && (is_dispensable(&moved, &image, &replicas, &replication, &mut silent).await
                     || is_uploaded(&moved, &replicas, &mut has_store_failed).await);
             if !(is_covered && delete(&moved, &replicas).await) {

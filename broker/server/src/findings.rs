@@ -25,6 +25,8 @@ impl Broker {
         let (unrepaired, repairing): (Vec<_>, Vec<_>) = damaged
             .iter()
             .partition(|replica| matches!(replica.state, RepairState::Waiting | RepairState::NoIntactCopy));
+        // First, since an image is published only after the directories of its moved replicas are set aside.
+        let replica_count = self.image().partitions_on(self.replicas.id).count();
         let set_aside = self.replicas.folder.set_aside();
         let mut largest: Vec<&SetAsideDirectory> = set_aside.iter().collect();
         largest.sort_by_key(|directory| Reverse(directory.bytes));
@@ -37,6 +39,8 @@ impl Broker {
             set_aside_bytes: signed(set_aside.iter().map(|directory| directory.bytes).sum()),
             set_aside: largest.into_iter().take(LogDirFindings::MAX_LISTED).map(listed).collect(),
             stalled: first_of(self.stalled_tasks()),
+            unsecured_count: i32::try_from(self.replicas.folder.unsecured_count()).unwrap_or(i32::MAX),
+            replica_count: i32::try_from(replica_count).unwrap_or(i32::MAX),
         }
     }
 

@@ -12,7 +12,7 @@ use kube::{Resource, ResourceExt};
 use odradek_crds::{Cluster, DeletionPolicy, names};
 use odradek_plan::balancing::read_loads;
 use odradek_plan::cluster::rebalance::{self, Decision, Reasons};
-use odradek_plan::cluster::removal::{self, RemovalStep};
+use odradek_plan::cluster::removal::{self, RemovalStep, StorageRules};
 use odradek_plan::cluster::status::ScalingReport;
 use odradek_plan::cluster::validated::ValidatedCluster;
 use odradek_plan::cluster::{ObservedCluster, warnings};
@@ -195,9 +195,13 @@ impl Scaler<'_> {
     async fn remove(&self, broker: i32, layout: Option<&Layout>, report: &mut ScalingReport) {
         let check = self.context.kafka.may_stop(&key(self.cluster), self.ask, broker).await;
         let mut step = removal::next_step(broker, self.observed, &check, layout);
-        if step == RemovalStep::Stop && self.deletes_volumes() {
+        if step == RemovalStep::Stop {
             let findings = self.context.kafka.findings(&key(self.cluster), &[broker]).await;
-            step = removal::step_before_deletion(broker, findings.get(&broker).map(|found| &found.volume));
+            let rules = StorageRules {
+                has_bucket: self.valid.tiered_storage.is_some(),
+                deletes_volume: self.deletes_volumes(),
+            };
+            step = removal::step_before_stop(broker, self.observed, rules, findings.get(&broker));
         }
         let done = match &step {
             RemovalStep::Keep { reason } => {

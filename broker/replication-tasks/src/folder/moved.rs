@@ -22,7 +22,7 @@ use odradek_wire::private::ReadReplicaResponse;
 
 use super::ReplicaFolder;
 use super::repair_files::partition_of_damaged_directory;
-use super::set_aside::{SetAsideDirectory, delete_set_aside, former_name};
+use super::set_aside::{MOVED_SUFFIX, SetAsideDirectory, delete_set_aside, former_name};
 use crate::repair_source::SecureRequest;
 
 /// The directory of a replica that has moved away.
@@ -113,6 +113,22 @@ impl ReplicaFolder {
         std::mem::take(&mut self.moved.lock())
     }
 
+    /// The number of moved directories that may hold the last copy of uploaded records. Does no I/O.
+    pub fn unsecured_count(&self) -> usize {
+        let (all, secured) = (self.set_aside(), self.secured.lock());
+        all.iter().filter(|one| one.name.ends_with(MOVED_SUFFIX) && !secured.contains(&one.name)).count()
+    }
+
+    /// Notes whether the bucket was found to contain all uploaded records of a moved directory.
+    pub(crate) fn note_secured(&self, name: &str, is_secured: bool) {
+        let mut secured = self.secured.lock();
+        if is_secured {
+            secured.insert(name.to_owned());
+        } else {
+            secured.remove(name);
+        }
+    }
+
     /// Reads the end of a directory from [`Self::take_moved`]. `None` if it has no topic id.
     ///
     /// # Errors
@@ -178,6 +194,7 @@ impl ReplicaFolder {
             Err(error) if !error.is_not_found() => return Err(error),
             _ => self.change_set_aside(|all| all.retain(|listed| listed.name != moved.name)),
         }
+        self.secured.lock().remove(&moved.name);
         Ok(())
     }
 }

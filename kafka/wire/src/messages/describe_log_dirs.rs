@@ -178,6 +178,13 @@ pub struct LogDirFindings {
     /// Background tasks of replicas that have made no progress for a long time, each with the cause.
     #[wire(versions = "2+", tag = 0, tagged = "2+", ignorable)]
     pub stalled: ReplicaFindings,
+    /// Number of set-aside directories of moved replicas whose uploaded records are not known to be in the bucket yet.
+    #[wire(versions = "2+", tag = 1, tagged = "2+", ignorable)]
+    pub unsecured_count: i32,
+    /// Number of replicas that the broker hosts according to the metadata that it has applied. Until this is 0, a drained broker may
+    /// set further directories aside.
+    #[wire(versions = "2+", tag = 2, tagged = "2+", ignorable)]
+    pub replica_count: i32,
 }
 
 impl LogDirFindings {

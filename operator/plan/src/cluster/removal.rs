@@ -7,8 +7,8 @@
 
 use k8s_openapi::api::apps::v1::StatefulSet;
 
-use super::{ObservedCluster, lease};
-use crate::kafka::{KafkaError, LogDirFindings, StopCheck};
+use super::{ObservedCluster, lease, pod};
+use crate::kafka::{BrokerFindings, KafkaError, StopCheck};
 use crate::placement::Layout;
 
 /// The next step towards the removal of a broker.
@@ -66,17 +66,56 @@ pub fn next_step(
     }
 }
 
-/// Takes the place of [`RemovalStep::Stop`] if the broker's volume will be deleted. A directory that is set aside may be the last
-/// copy of its records, so only a person may give it up. `findings` is `None` if the broker does not respond.
-pub fn step_before_deletion(broker: i32, findings: Option<&LogDirFindings>) -> RemovalStep {
-    if findings.is_none_or(|findings| findings.set_aside_count == 0) {
-        return RemovalStep::Stop;
+/// What the spec says about the records on the volume of a leaving broker.
+#[derive(Clone, Copy, Debug)]
+pub struct StorageRules {
+    /// Whether the cluster has tiered storage.
+    pub has_bucket: bool,
+    /// Whether the volume is deleted after the broker has left.
+    pub deletes_volume: bool,
+}
+
+/// Takes the place of [`RemovalStep::Stop`], since the volume of a broker without replicas may still hold the last copy of some
+/// records. `findings` is `None` if the broker does not respond.
+///
+/// The broker uploads the records of lost objects by itself, but only while it runs (docs/protocol/tiered-storage.md, "Lost
+/// objects"). Only a person may give up any other directory that is set aside.
+pub fn step_before_stop(
+    broker: i32,
+    observed: &ObservedCluster,
+    rules: StorageRules,
+    findings: Option<&BrokerFindings>,
+) -> RemovalStep {
+    let keep = |reason: String| RemovalStep::Keep { reason };
+    if let Some(BrokerFindings { volume, bucket, .. }) = findings {
+        if rules.has_bucket && volume.unsecured_count > 0 {
+            let failure = (!bucket.store_error.is_empty()).then(|| format!("the store fails: {}", bucket.store_error));
+            let cause = failure.or_else(|| bucket.problems.first().map(ToString::to_string));
+            return keep(format!(
+                "broker {broker} has yet to confirm that the bucket contains the records of {} moved replica(s){}; see \
+                 docs/guides/operating.md#directories-that-are-set-aside",
+                volume.unsecured_count,
+                cause.map(|cause| format!("; {cause}")).unwrap_or_default()
+            ));
+        }
+        if rules.deletes_volume && volume.set_aside_count > 0 {
+            return keep(format!(
+                "broker {broker} has directories that are set aside; delete them, or set spec.storage.onScaleIn to Retain"
+            ));
+        }
     }
-    RemovalStep::Keep {
-        reason: format!(
-            "broker {broker} has directories that are set aside; delete them, or set spec.storage.onScaleIn to Retain"
-        ),
+    if observed.pods.get(&broker).is_some_and(pod::is_ready) {
+        let has_applied_moves = findings.is_some_and(|found| found.volume.replica_count == 0);
+        if !has_applied_moves && (rules.has_bucket || rules.deletes_volume) {
+            return keep(format!("broker {broker} has not confirmed yet that its replicas have moved away"));
+        }
+    } else if rules.has_bucket && rules.deletes_volume && observed.volume_claims.contains_key(&broker) {
+        return keep(format!(
+            "broker {broker} is not ready, and its volume may hold the last copy of tiered records; get it running, or set \
+             spec.storage.onScaleIn to Retain"
+        ));
     }
+    RemovalStep::Stop
 }
 
 fn is_scaled_to_zero(live: &StatefulSet) -> bool {
@@ -85,10 +124,11 @@ fn is_scaled_to_zero(live: &StatefulSet) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use k8s_openapi::api::core::v1::Pod;
+    use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod};
     use serde_json::json;
 
     use super::*;
+    use crate::kafka::{LogDirFindings, TieredStorageReport};
 
     fn observed(replicas: i32, has_pod: bool, voters: &str) -> ObservedCluster {
         let stateful_set = serde_json::from_value(json!({
@@ -127,13 +167,45 @@ mod tests {
         assert!(matches!(next_step(4, &in_lease, &Ok(Some(empty())), None), RemovalStep::Keep { .. }));
     }
 
+    /// The reason why the broker is kept, or an empty text if it is stopped.
+    fn reason(is_ready: bool, (has_bucket, deletes_volume): (bool, bool), volume: Option<LogDirFindings>) -> String {
+        let condition = json!({"type": "Ready", "status": if is_ready { "True" } else { "False" }});
+        let pod = serde_json::from_value(json!({"metadata": {}, "status": {"conditions": [condition]}})).unwrap();
+        let observed = ObservedCluster {
+            pods: [(4, pod)].into(),
+            volume_claims: [(4, PersistentVolumeClaim::default())].into(),
+            ..ObservedCluster::default()
+        };
+        let bucket = TieredStorageReport { store_error: "403".into(), ..TieredStorageReport::default() };
+        let findings = volume.map(|volume| BrokerFindings { volume, bucket, ..BrokerFindings::default() });
+        match step_before_stop(4, &observed, StorageRules { has_bucket, deletes_volume }, findings.as_ref()) {
+            RemovalStep::Keep { reason } => reason,
+            _ => String::new(),
+        }
+    }
+
     #[test]
     fn a_volume_with_directories_that_are_set_aside_is_not_deleted() {
-        let step = |set_aside_count| {
-            step_before_deletion(4, Some(&LogDirFindings { set_aside_count, ..LogDirFindings::default() }))
-        };
-        assert_eq!(step(0), RemovalStep::Stop);
-        assert!(matches!(step(1), RemovalStep::Keep { .. }));
+        let found = |set_aside_count| Some(LogDirFindings { set_aside_count, ..LogDirFindings::default() });
+        assert_eq!(reason(true, (false, true), found(0)), "");
+        assert_eq!(reason(true, (true, false), found(1)), "");
+        assert!(reason(true, (false, true), found(1)).contains("set aside"));
+    }
+
+    #[test]
+    fn a_broker_stays_until_the_records_of_its_moved_replicas_are_known_to_be_in_the_bucket() {
+        for deletes_volume in [false, true] {
+            let rules = (true, deletes_volume);
+            let unsecured = LogDirFindings { set_aside_count: 1, unsecured_count: 1, ..LogDirFindings::default() };
+            assert!(reason(true, rules, Some(unsecured)).contains("the store fails: 403"));
+            for unknown in [None, Some(LogDirFindings { replica_count: 1, ..LogDirFindings::default() })] {
+                assert!(reason(true, rules, unknown).contains("has not confirmed"));
+            }
+            assert_eq!(reason(true, rules, Some(LogDirFindings::default())), "");
+            // A broker that is broken can be replaced, as long as its volume stays.
+            assert_eq!(reason(false, rules, None).contains("is not ready"), deletes_volume);
+        }
+        assert_eq!(reason(false, (false, true), None), "");
     }
 
     #[test]

@@ -115,7 +115,9 @@ async fn a_broker_serves_the_requests_of_the_operator() {
     assert!(layout.partitions.iter().all(|partition| partition.replicas == [0] && partition.has_leader));
     assert!(layout.brokers[0].is_alive && layout.brokers[0].space.is_some_and(|space| space.total > space.free));
     assert_eq!(kafka.space(&key(), &[0, 7]).await.unwrap().into_keys().collect::<Vec<_>>(), [0]);
-    assert_eq!(kafka.findings(&key(), &[0, 7]).await, [(0, odradek_plan::kafka::BrokerFindings::default())].into());
+    let mut healthy = odradek_plan::kafka::BrokerFindings::default();
+    healthy.volume.replica_count = 11;
+    assert_eq!(kafka.findings(&key(), &[0, 7]).await, [(0, healthy)].into());
     let to_nowhere = Move { topic: "orders".into(), index: 0, from: vec![0], replicas: vec![5], ..Move::default() };
     let refused = kafka.reassign(&key(), &[to_nowhere], false).await.unwrap();
     assert!(refused[0].starts_with("orders-0: the broker returned INVALID_REPLICA_ASSIGNMENT"), "{refused:?}");

@@ -60,11 +60,23 @@ async fn each_tiered_replica_finds_a_lost_object_before_it_deletes_the_local_cop
 async fn a_moved_tiered_replica_uploads_a_lost_run_with_the_head_again() {
     let mut tiered = TieredCluster::three_brokers(&[]).await;
     let keys = upload_three_segments(&tiered, &[0]).await;
-    tiered.store.rejects_substitutes.store(false, Ordering::Relaxed);
     for key in &keys[1..] {
         tiered.store.memory.remove(key).unwrap();
     }
+    let before = tiered.log_dir(0).await.findings;
+    assert_eq!((before.replica_count, before.unsecured_count), (1, 0));
     tiered.move_to(&[1]).await;
+    // The operator must not remove the broker while it reports either count.
+    for (rejects_substitutes, unsecured_count) in [(true, 1), (false, 0)] {
+        tiered.store.rejects_substitutes.store(rejects_substitutes, Ordering::Relaxed);
+        eventually_async(TIMEOUT, async || {
+            let found = tiered.log_dir(0).await.findings;
+            ensure!((found.replica_count, found.unsecured_count) == (0, unsecured_count), "{found:?}");
+            Ok(())
+        })
+        .await
+        .unwrap();
+    }
     tiered.until_local_start(1, 6).await;
     tiered.until_fetch_returns_records(1, 4).await;
     tiered.assert_readable(1, 0..6).await;
