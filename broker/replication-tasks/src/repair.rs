@@ -79,14 +79,15 @@ pub(crate) async fn run(parts: RepairParts, stopping: CancellationToken) {
     task.resume_copies().await;
     loop {
         task.refresh();
-        let keys = task.repairs.keys();
-        for key in &keys {
-            let urgent = if task.repairs.is_backfill(*key) { task.repairs.urgent_keys() } else { Vec::new() };
-            for key in urgent.into_iter().chain([*key]) {
-                task.advance(key, &stopping).await;
+        let has_repairs = !task.repairs.keys().is_empty();
+        let mut urgent_at = task.advance_urgent(&stopping).await;
+        for key in task.repairs.backfill_keys() {
+            if urgent_at.elapsed() >= POLL_INTERVAL {
+                urgent_at = task.advance_urgent(&stopping).await;
             }
+            task.advance(key, &stopping).await;
         }
-        if !keys.is_empty() {
+        if has_repairs {
             task.refresh();
         }
         if stopping.run_until_cancelled(tokio::time::sleep(POLL_INTERVAL)).await.is_none() {
@@ -133,6 +134,14 @@ impl RepairTask {
         }
     }
 
+    /// Advances all repairs but the backfills. Returns when that has ended.
+    async fn advance_urgent(&mut self, stopping: &CancellationToken) -> Instant {
+        for key in self.repairs.urgent_keys() {
+            self.advance(key, stopping).await;
+        }
+        Instant::now()
+    }
+
     /// Executes the actions of one repair until it has to wait. A backfill gives way to other repairs after each segment.
     async fn advance(&mut self, key: TopicIdPartition, stopping: &CancellationToken) {
         let (mut segment, mut latest_epochs) = (None, BTreeMap::new());
@@ -168,9 +177,7 @@ impl RepairTask {
                 RepairAction::Extend => self.extend(key, &mut latest_epochs, stopping).await,
                 RepairAction::ReplaceLog(epoch) => self.replace_log(key, epoch).await,
             };
-            let gives_way = matches!(outcome, Ok(RepairOutcome::SegmentRepaired))
-                && self.repairs.is_backfill(key)
-                && !self.repairs.urgent_keys().is_empty();
+            let gives_way = matches!(outcome, Ok(RepairOutcome::SegmentRepaired)) && self.repairs.has_to_give_way(key);
             match outcome {
                 Ok(outcome) => self.repairs.complete(&&*self.parts.replicas, key, outcome),
                 Err(error) => self.repairs.fail(&&*self.parts.replicas, key, &error),

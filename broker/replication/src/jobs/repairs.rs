@@ -5,7 +5,7 @@
 //! The caller calls [`Repairs::refresh`] about twice a second. In between, it takes the repairs one at a time: it executes
 //! [`Repairs::next_action`] and passes the outcome to [`Repairs::complete`], until the repair has to wait or has ended.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -126,8 +126,6 @@ impl ReplicaSnapshot {
 struct RepairEntry {
     repair: ReplicaRepair,
     shown: DamagedReplica,
-    /// Whether the repair copies records after tiered storage was switched off. That is no damage, unless it meets an obstacle.
-    is_backfill: bool,
     /// Outlives the replica, whose log may be replaced.
     last_fetch_epoch: LeaderEpoch,
     /// The basis of the action that is being executed.
@@ -203,6 +201,8 @@ impl RepairEntry {
 #[derive(Debug, Default)]
 pub struct Repairs {
     entries: BTreeMap<TopicIdPartition, RepairEntry>,
+    /// The entries that copy records after tiered storage was switched off. That is no damage, unless it meets an obstacle.
+    backfills: BTreeSet<TopicIdPartition>,
     /// The number of damage events when all replicas were last looked at.
     seen_events: Option<u64>,
     planted: Planted,
@@ -214,14 +214,19 @@ impl Repairs {
         self.entries.keys().copied().collect()
     }
 
-    /// Whether the partition's repair is a backfill, which any tenant can cause for a large log, and which therefore has to give way.
-    pub fn is_backfill(&self, key: TopicIdPartition) -> bool {
-        self.entries.get(&key).is_some_and(|entry| entry.is_backfill)
+    /// Whether the partition's repair is a backfill, and another repair is waiting. Any tenant can cause the backfill of a large log.
+    pub fn has_to_give_way(&self, key: TopicIdPartition) -> bool {
+        self.backfills.contains(&key) && self.entries.len() > self.backfills.len()
+    }
+
+    /// The partitions with a backfill.
+    pub fn backfill_keys(&self) -> Vec<TopicIdPartition> {
+        self.backfills.iter().copied().collect()
     }
 
     /// The partitions under repair, apart from backfills.
     pub fn urgent_keys(&self) -> Vec<TopicIdPartition> {
-        self.entries.iter().filter(|(_, entry)| !entry.is_backfill).map(|(key, _)| *key).collect()
+        self.entries.keys().copied().filter(|key| !self.backfills.contains(key)).collect()
     }
 
     /// Continues a copy that a restart has interrupted, so that its old directory is deleted once the copy is complete.
@@ -230,28 +235,31 @@ impl Repairs {
     }
 
     fn add(&mut self, broker: &impl LocalReplicas, key: TopicIdPartition, reason: &str, is_copying: bool) {
+        if self.entries.contains_key(&key) {
+            return;
+        }
         let (image, now) = (broker.applied_image(), broker.now());
         let Some(topic) = image.topic_by_id(key.topic) else { return };
         let is_backfill = !is_copying
             && image.bucket_state(key).is_some_and(|state| state.phase == TieredPhase::Backfilling)
             && broker.find_replica(key).is_some_and(|replica| has_only_missing_records(replica.reader()));
-        self.entries.entry(key).or_insert_with(|| {
-            let repair = match (is_copying, is_backfill) {
-                (true, _) => ReplicaRepair::copying(now),
-                (false, true) => ReplicaRepair::backfilling(now),
-                (false, false) => ReplicaRepair::new(now),
-            };
-            let shown = DamagedReplica {
-                topic: topic.name.clone(),
-                partition: key.partition,
-                file: String::new(),
-                offsets: None,
-                reason: reason.to_owned(),
-                state: repair.state(),
-                obstacle: String::new(),
-            };
-            RepairEntry { repair, shown, is_backfill, last_fetch_epoch: -1, running: None, volume_error: None }
-        });
+        self.backfills.extend(is_backfill.then_some(key));
+        let repair = match (is_copying, is_backfill) {
+            (true, _) => ReplicaRepair::copying(now),
+            (false, true) => ReplicaRepair::backfilling(now),
+            (false, false) => ReplicaRepair::new(now),
+        };
+        let shown = DamagedReplica {
+            topic: topic.name.clone(),
+            partition: key.partition,
+            file: String::new(),
+            offsets: None,
+            reason: reason.to_owned(),
+            state: repair.state(),
+            obstacle: String::new(),
+        };
+        self.entries
+            .insert(key, RepairEntry { repair, shown, last_fetch_epoch: -1, running: None, volume_error: None });
     }
 
     /// Adds newly damaged replicas, and stops and resumes their fetching. `found` lists the replicas that have gone offline
@@ -294,9 +302,11 @@ impl Repairs {
                 });
             }
         }
-        let damaged =
-            self.entries.values().filter(|entry| !entry.is_backfill || entry.shown.state != RepairState::Repairing);
-        RepairReport { damaged: damaged.map(|entry| entry.shown.clone()).collect(), to_report }
+        let damaged = self
+            .entries
+            .iter()
+            .filter(|(key, entry)| !self.backfills.contains(key) || entry.shown.state != RepairState::Repairing);
+        RepairReport { damaged: damaged.map(|(_, entry)| entry.shown.clone()).collect(), to_report }
     }
 
     /// The next action for one repair. Unless it is to wait or to end, [`Self::complete`] has to follow.
@@ -344,8 +354,8 @@ impl Repairs {
     /// Ends the repair of a replica that is intact or gone.
     fn end(&mut self, broker: &mut impl LocalReplicas, key: TopicIdPartition) -> RepairAction {
         let entry = self.entries.remove(&key);
-        let has_old_directories = entry.as_ref().is_some_and(|entry| entry.repair.is_copying());
-        let is_backfill = entry.is_some_and(|entry| entry.is_backfill);
+        let has_old_directories = entry.is_some_and(|entry| entry.repair.is_copying());
+        let is_backfill = self.backfills.remove(&key);
         let replica = broker.find_replica(key);
         if let Some(replica) = &replica {
             limit_fetching(broker, replica, LeaderEpoch::MAX);
