@@ -431,6 +431,7 @@ impl ReplicaFolder {
         if self.planted.has(PlantedBug::DamageForgotten) {
             self.clear_damage_marker(&at)?;
         }
+        log.set_first_dirty_offset(first_dirty);
         // Before the replica has a role, since its followers would adopt a wrong log start at once.
         let high_watermark = high_watermark.max(log.local_start().0);
         let is_start_lowered = match spec.bucket_state {
@@ -443,7 +444,6 @@ impl ReplicaFolder {
             // Not before the log is open: only this entry tells another attempt that a missing log has existed.
             self.previous.lock().remove(&at);
         }
-        log.set_first_dirty_offset(first_dirty);
         log.charge_segments_to(Arc::clone(&self.small_segments), spec.account.clone());
         // A process that was killed between a truncation and its checkpoint leaves a recovery point above the log
         // end, a loss of power also a high watermark. The next start would take the log for damaged.

@@ -167,6 +167,22 @@ fn a_backfill_follows_the_log_start_and_hides_records_whose_markers_may_be_missi
 }
 
 #[test]
+fn a_log_that_has_restarted_after_uploaded_records_is_patched_by_its_backfill() {
+    let ((_disk, mut log), (_other_disk, source)) = (new_log(settings()), filled());
+    let epochs = LeaderEpochs::new(source.epochs().to_vec());
+    log.restart_at(END, None, &epochs, NOW_MS).expect("restarted");
+    log.lower_local_start(0).expect("lowered");
+    while let Some(mut repair) = log.start_repair(0, NOW_MS).expect("started") {
+        while let RewriteProgress::NeedsBatch(offset) = repair.run_step().expect("copied") {
+            let batches = source.reader().read_verified(offset, 1 << 20).expect("read").bytes;
+            assert!(repair.patch(&batches).expect("written"));
+        }
+        assert!(log.commit_repair(&mut repair).expect("committed"));
+    }
+    assert_eq!((log.size_bytes(), log.first_dirty_offset()), (source.size_bytes(), 0));
+}
+
+#[test]
 fn a_log_reclaims_skipped_records_in_a_later_generation_unless_a_deletion_explains_its_start() {
     type Change = fn(&mut Log);
     let skips: [Change; 3] = [
