@@ -350,6 +350,8 @@ happenings! {
         AdoptionExcused,
         /// A consumer with long pauses got remote records together with local ones.
         SlowConsumerAdvanced,
+        /// A restored volume lacked records that it had left to the bucket before a switch off.
+        RestoredReplicaBackfills,
         /// A leader or the controller kept changing during a lasting fault of the store, so its effects were not checked.
         LastingFaultExcused,
         /// A broker with a backlog used its slow link well.

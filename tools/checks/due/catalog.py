@@ -88,6 +88,7 @@ SIMULATIONS = [
         "adoption": histories("ADOPTION_SEEDS", "tiered::a_cluster_on_restored_volumes", 2, Seeds(10_000, 100)),
         "slow-consumers": histories("SLOW_CONSUMER_SEEDS", "tiered::a_consumer_with_long_pauses", 2, Seeds(10_000, 100)),
         "switches": histories("SWITCH_SEEDS", "tiered::replicas_that_begin_later", 2, Seeds(10_000, 200)),
+        "switch-restores": histories("SWITCH_RESTORE_SEEDS", "tiered::a_volume_that_is_restored", 2, Seeds(10_000, 100)),
         "lasting-faults": histories("LASTING_FAULT_SEEDS", "tiered::a_lasting_partial_fault", 2, Seeds(10_000, 100)),
         "lost-objects": histories("LOST_OBJECT_SEEDS", "tiered::records_of_lost_objects", 2, Seeds(10_000, 100)),
         "merges": histories("MERGE_SEEDS", "histories_with_frequent_merges", 3, Seeds(10_000, 100)),

@@ -6,6 +6,7 @@ mod damage;
 mod metadata_lag;
 mod partial_store;
 mod restore;
+mod switches;
 mod tiered;
 
 use odradek_disk::Outage;
@@ -87,6 +88,9 @@ pub(super) enum Fault {
     RepairStore,
     /// Switches tiered storage on or off.
     SwitchTiering,
+    /// Kills a broker whose replica would need a backfill, and then moves that replica.
+    AbandonReplica(usize),
+    MoveAwayFrom(usize),
     /// All machines lose power, and with it all writes that are not fsynced.
     LoseUnsyncedWrites,
     /// A fault of a broker during or after the restore of a backup.
@@ -199,6 +203,8 @@ impl World {
             Fault::BreakStoreFor(outage_ms) => self.break_store_for(outage_ms),
             Fault::RepairStore => self.repair_store(),
             Fault::SwitchTiering => self.switch_tiering(),
+            Fault::AbandonReplica(id) => self.abandon_replica(id),
+            Fault::MoveAwayFrom(id) => self.replace_replica(Some(id)),
             Fault::LoseUnsyncedWrites => self.lose_unsynced_writes(),
             Fault::Interrupt => self.interrupt(),
             Fault::LoseRestoredVolume => self.lose_restored_volume(),
@@ -522,7 +528,7 @@ impl World {
         let has_another = |isr: &[BrokerId]| !isr.contains(&broker) || isr.iter().any(is_safe);
         self.is_quiet()
             && !self.has_unrepaired_log()
-            && !self.is_switching_off()
+            && !self.has_only_copy_after_switch(id)
             // The controller's decisions about fenced brokers are committed too.
             && self.controller().and_then(|id| self.machines[id].process.as_ref()).is_some_and(|process| {
                 let member = process.member();

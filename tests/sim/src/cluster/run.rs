@@ -337,7 +337,7 @@ impl World {
                     Client::Administrator(_) | Client::Queue(_) => {}
                 }
             }
-            if waited <= SCRUBBING_MS && (self.has_unrepaired_log() || self.is_switching_off()) {
+            if waited <= SCRUBBING_MS && self.has_unrepaired_log() {
                 continue;
             }
             let Err(Violation { kind, reason: missing }) = self.check_recovered() else {
@@ -389,6 +389,7 @@ impl World {
         // replicated up to its end, and that would hide the cause.
         self.check_members()?;
         self.check_clients(&self.partition_ends()?)?;
+        self.check_switches_ended()?;
         self.check_expired_removed()
     }
 

@@ -74,6 +74,8 @@ pub(super) struct Machine {
     pub(super) is_full: bool,
     /// Whether its disk was full while its process ran, which may end for that reason.
     pub(super) was_full: bool,
+    /// Whether its volume was ever replaced by an older copy.
+    pub(super) was_restored: bool,
 }
 
 #[derive(Debug)]
@@ -185,6 +187,7 @@ impl World {
                 has_left: false,
                 is_full: false,
                 was_full: false,
+                was_restored: false,
             });
         }
     }

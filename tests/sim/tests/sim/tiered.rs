@@ -4,24 +4,26 @@
 
 use odradek_metadata::PlantedBug as ControllerBug;
 use odradek_partition::PlantedBug as PartitionBug;
+use odradek_replication::PlantedBug as ReplicationBug;
 use odradek_server::planted::PlantedBug as ServerBug;
 use odradek_sim::Happening;
 use odradek_sim::ViolationKind::{
-    AdoptionIncomplete, DeletedBeforeUpload, FalseOutOfRange, FormerLeaderCommitted, HeadBelowRemovalOffset, JobLost,
-    LastCopyDeleted, LeaderBelowTieredEnd, LiveObjectDeleted, LiveObjectMissing, LogStartRoseWithoutReason,
-    ObjectDeletedEarly, ProducerStateLost, RetentionStuck, SilentStall, SlowConsumerStarved, SnapshotIncomplete,
-    StoreLinkWasted, SwitchDeletedLocalRecords, TieredOutcomeDiffers, TieredRecordsDiffer, TieredStateWentBack,
-    TieredTransactionOpen, UnprovenOrphanDeleted, UploadedRecordUnreadable, UploadsStuck, WrongQueueCounts,
+    AdoptionIncomplete, DamageWithoutFault, DeletedBeforeUpload, FalseOutOfRange, FormerLeaderCommitted,
+    HeadBelowRemovalOffset, JobLost, LastCopyDeleted, LeaderBelowTieredEnd, LiveObjectDeleted, LiveObjectMissing,
+    LogStartRoseWithoutReason, ObjectDeletedEarly, ProducerStateLost, RetentionStuck, SilentStall, SlowConsumerStarved,
+    SnapshotIncomplete, StoreLinkWasted, SwitchDeletedLocalRecords, TieredOutcomeDiffers, TieredRecordsDiffer,
+    TieredStateWentBack, TieredTransactionOpen, UnprovenOrphanDeleted, UploadedRecordUnreadable, UploadsStuck,
+    WrongQueueCounts,
 };
 use odradek_sim::cluster::Emphasis::{Calm, Churn, Elections};
-use odradek_sim::cluster::Planted::{Controller, Partition, Server, Tiering};
+use odradek_sim::cluster::Planted::{Controller, Partition, Replication, Server, Tiering};
 use odradek_sim::cluster::TieredWorkload::{Compacted, Queue, Records, Switches, Transactions};
 use odradek_sim::cluster::{
     Emphasis, LocalRetention, PartialFault, Planted, Profile, QueueProfile, TieredProfile, TieredWorkload, run,
 };
 use odradek_tiering::PlantedBug as TieringBug;
 
-use crate::histories::{Expected, check_all, check_long_run, find_planted_bugs_in, seeds_of};
+use crate::histories::{Expected, check_all, check_long_run, check_reached, find_planted_bugs_in, seeds_of};
 
 const SEEDS_VARIABLE: &str = "ODRADEK_TIERED_SEEDS";
 /// Each workload runs at least twice.
@@ -82,7 +84,20 @@ fn a_consumer_with_long_pauses_advances_in_a_remote_partition_beside_a_local_one
 #[test]
 fn replicas_that_begin_later_than_others_copy_their_records_when_tiered_storage_is_switched_off() {
     let expected = [Happening::ReplicaBackfills, Happening::TieringSwitchedOff];
-    check_all(("ODRADEK_SWITCH_SEEDS", 3), with_switches, run, &[&expected]);
+    let profiles = [with_switches, with_losses_during_switches, with_complete_leaders, with_switches];
+    check_all(("ODRADEK_SWITCH_SEEDS", 4), |seed| profiles[seed as usize % profiles.len()](seed), run, &[&expected]);
+}
+
+#[test]
+fn a_volume_that_is_restored_from_before_a_switch_off_copies_the_records_that_it_had_skipped() {
+    let tallies = check_all(
+        ("ODRADEK_SWITCH_RESTORE_SEEDS", 4),
+        with_restores_after_switches,
+        run,
+        &[&[Happening::ReplicaBackfills]],
+    );
+    // One history in three restores a short replica.
+    check_reached(&tallies, 24, &[&[Happening::RestoredReplicaBackfills]]);
 }
 
 #[test]
@@ -189,7 +204,37 @@ fn with_new_replicas(seed: u64) -> Profile {
 
 /// New replicas begin at the tiered end, while the others keep some uploaded records.
 fn with_switches(seed: u64) -> Profile {
-    quiet(seed, Switches, Churn, |tiered| TieredProfile { local_retention: LocalRetention::Bytes(6_000), ..tiered })
+    let adjust = |tiered| TieredProfile { local_retention: LocalRetention::Bytes(6_000), ..tiered };
+    let profile = quiet(seed, Switches, Churn, adjust);
+    if seed % 3 == 2 { profile.with_switched_transactions() } else { profile }
+}
+
+/// The first replicas keep all records, and the others are moved rarely enough for a snapshot to have the same replicas later.
+fn with_restores_after_switches(seed: u64) -> Profile {
+    let usual = with_switches(seed);
+    let adjust =
+        |tiered| TieredProfile { starts_tiered: true, local_retention: LocalRetention::Millis(600_000), ..tiered };
+    Profile { tiered: usual.tiered.map(adjust), restores: true, faults_ms: 24_000, admin_ms: (300, 2_000), ..usual }
+}
+
+/// Logs and whole volumes are lost while replicas of different lengths complete each other.
+fn with_losses_during_switches(seed: u64) -> Profile {
+    let usual = with_switches(seed);
+    Profile {
+        emphasis: Emphasis::Disks,
+        pause_ms: (300, 1_500),
+        faults_ms: 14_000,
+        deletes_records: seed.is_multiple_of(2),
+        ..usual
+    }
+}
+
+/// The first replicas keep all records, so a switch off does not wait for a short replica until its last step.
+fn with_complete_leaders(seed: u64) -> Profile {
+    let usual = with_switches(seed);
+    let adjust =
+        |tiered| TieredProfile { starts_tiered: true, local_retention: LocalRetention::Millis(600_000), ..tiered };
+    Profile { tiered: usual.tiered.map(adjust), admin_ms: (500, 2_500), faults_ms: 14_000, ..usual }
 }
 
 /// Only moves delete local records.
@@ -284,6 +329,16 @@ const SEARCHES: &[Search] = &[
     (Tiering(TieringBug::ChainContinuedBelowRemovalOffset), with_compaction, &[HeadBelowRemovalOffset]),
     (Tiering(TieringBug::SwitchIgnoresFollowers), with_switches, &[SwitchDeletedLocalRecords]),
     (Tiering(TieringBug::DisabledBeforeBackfill), with_switches, &[LogStartRoseWithoutReason]),
+    (
+        Controller(ControllerBug::OutdatedSurveyAccepted),
+        with_complete_leaders,
+        &[LogStartRoseWithoutReason, DamageWithoutFault],
+    ),
+    (
+        Replication(ReplicationBug::SkippedRecordsTakenForDeleted),
+        with_restores_after_switches,
+        &[LogStartRoseWithoutReason],
+    ),
     (Tiering(TieringBug::RepeatedLoadNotAwaited), with_slow_consumer, &[SlowConsumerStarved]),
     (Tiering(TieringBug::LastCopyDiscarded), with_lost_objects, &[LastCopyDeleted]),
     (Tiering(TieringBug::RetentionAwaitsLostList), with_lost_lists, &[RetentionStuck]),

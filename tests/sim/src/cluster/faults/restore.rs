@@ -13,6 +13,7 @@ use odradek_model::{BrokerEpoch, BrokerId, LogPosition, Voter};
 use super::Fault;
 use crate::Happening;
 use crate::cluster::folder::{DATA, METADATA};
+use crate::cluster::profile::TieredWorkload;
 use crate::cluster::world::{Machine, World};
 
 /// The youngest and the oldest snapshot that is restored, apart from the wait for a suitable moment. Other faults happen in
@@ -40,8 +41,22 @@ pub(in crate::cluster) enum Restore {
 }
 
 impl World {
+    /// A run with switches takes its snapshots at the switches instead.
     pub(super) fn take_snapshot(&mut self) {
-        let id = self.sim.random.between(0, self.profile.brokers as u64 - 1) as usize;
+        if !self.has_workload(TieredWorkload::Switches) {
+            let id = self.sim.random.between(0, self.profile.brokers as u64 - 1) as usize;
+            self.take_snapshot_of(id);
+        }
+    }
+
+    /// Does nothing while an earlier snapshot waits for its restore, which may thus come several switches later.
+    pub(super) fn take_snapshot_before_backfill(&mut self, id: usize) {
+        if matches!(self.restore, Restore::None) {
+            self.take_snapshot_of(id);
+        }
+    }
+
+    fn take_snapshot_of(&mut self, id: usize) {
         let machine = &self.machines[id];
         // The checkers of damage do not expect a damaged log to come back.
         if machine.has_left || machine.disk.is_crashed() || self.has_any_unreported_damage(id) {
@@ -162,6 +177,7 @@ impl World {
     fn replace_volume(&mut self, id: usize, snapshot: SimulatedDisk, down: &[usize]) {
         self.kill_and_start(down);
         self.machines[id].disk = snapshot;
+        self.machines[id].was_restored = true;
         let is_other_machine = self.sim.random.per_mille(300);
         if is_other_machine {
             self.machines[id].boot_id = self.sim.random.number().to_string();

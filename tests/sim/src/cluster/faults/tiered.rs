@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The faults of the object store, and the switches of tiered storage. They are all within the budget, so they also happen
+//! The faults of the object store, and changes of the tiered topic's settings. They are all within the budget, so they also happen
 //! while the cluster recovers from a loss of data.
 
 use bytes::Bytes;
@@ -152,37 +152,19 @@ impl World {
         self.schedule_fault((5_000, 9_000), Fault::LoseUnsyncedWrites);
     }
 
-    /// Makes the topic tiered. In runs with switches, also switches a tiered topic off, or stops its uploads.
-    pub(super) fn switch_tiering(&mut self) {
-        let Some(tiered) = self.profile.tiered else { return };
-        if !self.is_topic_setting_true(TieredProfile::ENABLE) || self.is_topic_setting_true(TieredProfile::COPY_DISABLE)
-        {
-            let uploads = tiered.workload != TieredWorkload::Switches || self.sim.random.per_mille(750);
-            self.alter_tiered_topic(tiered.topic_settings(uploads));
-            self.schedule_fault((100, 3_500), Fault::SwitchTiering);
-        } else if tiered.workload == TieredWorkload::Switches {
-            let off = vec![(TieredProfile::ENABLE.to_owned(), Some("false".to_owned()))];
-            let settings = if self.sim.random.per_mille(250) { tiered.topic_settings(false) } else { off };
-            self.alter_tiered_topic(settings);
-            // The next switch sometimes overtakes the leader's commit of this one.
-            let latest_ms = self.sim.random.pick(&[30, 1_500]);
-            self.schedule_fault((5, latest_ms), Fault::SwitchTiering);
-        }
-    }
-
     /// Whether uploads still have to be switched on before the run can end.
     pub(in crate::cluster) fn awaits_last_switch(&self) -> bool {
         self.is_topic_setting_true(TieredProfile::COPY_DISABLE)
             || (self.has_workload(TieredWorkload::Compacted) && !self.is_topic_setting_true(TieredProfile::ENABLE))
     }
 
-    fn is_topic_setting_true(&self, name: &str) -> bool {
-        let value = self.newest_image.topic(TieredProfile::TOPIC).and_then(|topic| topic.overrides.get(name));
+    pub(super) fn is_topic_setting_true(&self, name: &str) -> bool {
+        let value = self.newest_image.topic(self.switched_topic()).and_then(|topic| topic.overrides.get(name));
         value.is_some_and(|value| value == "true")
     }
 
     pub(in crate::cluster) fn alter_tiered_topic(&mut self, settings: Vec<(String, Option<String>)>) {
-        self.alter_settings(SettingsResource::Topic(TieredProfile::TOPIC.to_owned()), settings);
+        self.alter_settings(SettingsResource::Topic(self.switched_topic().to_owned()), settings);
     }
 
     /// Sends the settings to the active controller, if there is one. No client waits for the response.
@@ -191,11 +173,14 @@ impl World {
         resource: SettingsResource,
         settings: Vec<(String, Option<String>)>,
     ) {
-        let Some(controller) = self.controller() else { return };
         self.sim.trace(|| format!("{resource:?} is to get {settings:?}"));
         let changes = settings.into_iter().map(|(name, value)| (name, SettingOperation::Set(value))).collect();
         let resources = vec![ResourceChanges { resource, changes, replace_all: false }];
-        let command = ControllerCommand::AlterSettings(AlterSettings { resources, validate_only: false });
+        self.send_to_controller(ControllerCommand::AlterSettings(AlterSettings { resources, validate_only: false }));
+    }
+
+    pub(super) fn send_to_controller(&mut self, command: ControllerCommand) {
+        let Some(controller) = self.controller() else { return };
         let input = Input::Requested(Endpoint::Client(0), u64::MAX, Request::Admin(command));
         self.sim.schedule_input(0, self.sim.process(controller), input);
     }

@@ -90,6 +90,8 @@ pub(in crate::cluster) struct TieredPartition {
     pub(in crate::cluster) requested_start: Offset,
     /// The highest log start that ordinary retention has given a replica.
     pub(in crate::cluster) expired_start: Offset,
+    /// The highest tiered end at which the partition was switched off. Any replica may have left the earlier records to the bucket.
+    pub(in crate::cluster) switched_end: Offset,
     /// Whether a leader has continued a chain below its removal offset, because it lacked the records for a new chain.
     pub(in crate::cluster) may_lack_tombstones: bool,
     /// Whether the partition has a backup now. [`Self::state`] does not follow a backup.
@@ -236,6 +238,10 @@ impl TieredPartition {
             // Only the first commit after a switch may take the log start from a local log.
             if before.phase == TieredPhase::Active && before.generation == after.generation {
                 allowed_start = self.requested_start.max(before.log_start.0);
+            } else if before.phase == TieredPhase::Stopping
+                || (after.phase == TieredPhase::Backfilling && before.generation != after.generation)
+            {
+                allowed_start = allowed_start.max(self.switched_end);
             }
         }
         if after.log_start.0 > allowed_start {

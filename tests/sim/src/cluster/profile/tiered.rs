@@ -18,7 +18,7 @@ pub enum TieredWorkload {
     Records,
     /// Producers commit and abort overlapping transactions.
     Transactions,
-    /// Tiered storage is switched on and off, and uploads are stopped for a while.
+    /// Tiered storage is switched on and off, and uploads are stopped for a while. The topic may have transactions.
     Switches,
     /// A compacted topic becomes tiered in the middle of the run.
     Compacted,
@@ -281,6 +281,9 @@ impl Profile {
         let copies_volumes_after_ms = random.per_mille(125).then(|| random.between(200, profile.faults_ms));
         let tiered = profile.tiered.map(|tiered| TieredProfile { copies_volumes_after_ms, ..tiered });
         let profile = Self { tiered, ..profile };
+        let has_switches = tiered.is_some_and(|tiered| tiered.workload == Switches);
+        let profile =
+            if has_switches && random.per_mille(400) { profile.with_switched_transactions() } else { profile };
         if tiered.is_some_and(|tiered| tiered.workload == Records && !tiered.diverges) && random.per_mille(400) {
             return profile.with_lasting_fault(random.pick(&PartialFault::ALL));
         }
@@ -290,6 +293,12 @@ impl Profile {
             tiered: tiered.map(|tiered| if loses_objects { tiered.with_lost_objects(&mut random) } else { tiered }),
             ..profile
         }
+    }
+
+    /// Lets a profile with switches apply them to a topic with transactions.
+    #[must_use]
+    pub fn with_switched_transactions(self) -> Self {
+        Self { transactions: true, topics: 0, ..self }
     }
 
     /// Adds a lasting fault and a second topic to a profile with plain records. Retention would hide a partition that is stuck.

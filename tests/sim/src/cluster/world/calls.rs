@@ -96,6 +96,9 @@ impl World {
         if !matches!(content, PeerContent::TieredProposals) || self.sim.is_healed() {
             return false;
         }
+        if let Endpoint::Broker(id) = from {
+            self.change_moves_before_proposals(id);
+        }
         if self.sim.random.per_mille(tiered.lost_proposals) {
             self.sim.trace(|| format!("tiered: the proposals of {from:?} are lost"));
             self.sim.tally.note(Happening::ProposalLost);

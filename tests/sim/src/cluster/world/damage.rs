@@ -129,8 +129,13 @@ impl World {
     /// A process has opened its replicas, and has found some of them damaged.
     pub(super) fn check_recovery(&mut self, id: usize, opened: &[TopicIdPartition], found: &[TopicIdPartition]) {
         self.sim.tally.add(Happening::DamageFound, found.len() as u64);
-        if let Some(key) = found.iter().find(|key| !self.was_ever_damaged(id, **key) && !self.is_backfilling(id, **key))
-        {
+        let is_short_copy =
+            |key: &&TopicIdPartition| self.is_backfilling(id, **key) && self.is_restored(BrokerId(id as i32));
+        let short_copies = found.iter().filter(is_short_copy).count();
+        self.sim.tally.add(Happening::RestoredReplicaBackfills, short_copies as u64);
+        let is_explained =
+            |key| self.was_ever_damaged(id, key) || self.is_backfilling(id, key) || self.copies_log_again(id, key);
+        if let Some(key) = found.iter().find(|key| !is_explained(**key)) {
             self.sim.violate(
                 ViolationKind::DamageWithoutFault,
                 format!("broker {id} found damage to its log of {key:?}, which is not damaged"),

@@ -166,16 +166,23 @@ impl World {
                 tiered.whole_log(key, entries_on_disk(&machines[broker.0 as usize].disk, &folder), complete_from)
             };
             // A leader with a corrupt batch in the middle of its log gets that back from the other replicas.
+            // So does a leader that has yet to copy records after a switch off.
             let needs_repair = self.has_corrupt_batch(leader.0 as usize, key);
+            let copied_end = if needs_repair { 0 } else { self.switched_end(key) };
             // Called only for the topics of producers, since the records of coordinators have another format.
             let log_of = |broker| {
                 let mut log = on_disk(broker);
                 if let Some(end) = log.last().filter(|_| broker == leader && needs_repair).copied() {
                     let others = earlier.replicas.iter().flat_map(|broker| on_disk(*broker));
                     log.extend(others.filter(|entry| entry.offset < end.offset));
-                    log.sort_by_key(|entry| entry.offset);
-                    log.dedup_by_key(|entry| entry.offset);
+                } else if broker == leader && copied_end > 0 {
+                    let end = machines[leader.0 as usize].process.as_ref().and_then(|process| process.ends(key));
+                    let end = end.map_or(0, |(end, _)| end.min(copied_end));
+                    let others = earlier.replicas.iter().flat_map(|broker| on_disk(*broker));
+                    log.extend(others.filter(|entry| entry.offset < end));
                 }
+                log.sort_by_key(|entry| entry.offset);
+                log.dedup_by_key(|entry| entry.offset);
                 log
             };
             let elected = (leader, earlier.leader_epoch + 1);

@@ -15,7 +15,7 @@ mod lost_objects;
 mod slow_consumer;
 mod switches;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -57,6 +57,8 @@ pub(in crate::cluster) struct TieredRun {
     slow_response: Option<Vec<Result<FetchedRecords, ClientError>>>,
     /// When a partition has last got a new generation.
     switched_at: u64,
+    /// The replicas that were ever moved away. If one returns while its broker is down, it continues with its old log.
+    moved_away: BTreeSet<(usize, TopicIdPartition)>,
     /// The last line about each replica in the trace.
     traced: BTreeMap<(usize, TopicIdPartition), String>,
 }
@@ -74,6 +76,7 @@ impl TieredRun {
             searches: BTreeMap::new(),
             slow_response: None,
             switched_at: 0,
+            moved_away: BTreeSet::new(),
             traced: BTreeMap::new(),
         }
     }
@@ -200,6 +203,9 @@ impl World {
             }
         }
         for (key, earlier, partition) in changed_partitions(before, &image) {
+            let removed =
+                earlier.iter().flat_map(|earlier| &earlier.replicas).filter(|id| !partition.replicas.contains(id));
+            self.tiered.moved_away.extend(removed.map(|id| (id.0 as usize, key)));
             if let Some(leader) =
                 partition.leader.filter(|_| earlier.is_some_and(|earlier| earlier.leader != partition.leader))
                 && let Some(objects) = image.tiered(key).and_then(|state| state.objects)
@@ -226,13 +232,7 @@ impl World {
         let earlier = before.bucket_state(key).map(|earlier| **earlier).filter(|earlier| !earlier.phase.is_backup());
         let is_new_generation = earlier.is_some_and(|earlier| earlier.generation < state.generation);
         if is_new_generation && self.has_workload(TieredWorkload::Switches) {
-            // Switching off deletes the records in the bucket, and each replica may have deleted its copies of them.
-            let end = self.oracle.tiered.partitions[&key].end_before_switch(state);
-            self.oracle.records.log_start_raised(key, end, (None, None))?;
-            if self.is_beyond_budget(key) {
-                // An elected replica may lack them, and now uses their offsets again.
-                self.oracle.records.forget_below(key, end);
-            }
+            self.note_dropped_objects(key, state)?;
         }
         if let Some(earlier) = &earlier {
             self.check_switch(key, earlier, state)?;
@@ -246,6 +246,10 @@ impl World {
             gapless_from: self.gapless_from(key),
         };
         let added = self.oracle.tiered.partitions.entry(key).or_default().commit(state, &facts)?;
+        if self.has_workload(TieredWorkload::Switches) {
+            // A switch deletes records only by committing a log start, which has just been checked.
+            self.oracle.records.log_start_raised(key, state.log_start.0, (None, None))?;
+        }
         self.sim.tally.add(Happening::RecordUploaded, added.len() as u64);
         for entry in added.into_iter().filter(|entry| entry.offset >= complete_from) {
             self.oracle.records.uploaded(key, entry)?;
@@ -339,7 +343,7 @@ impl World {
         let tiered_end = facts.state.tiered_end();
         let highest_visible_start =
             if self.has_workload(TieredWorkload::Switches) { self.complete_from(key) } else { highest_start };
-        Some(if facts.local_start.0 > highest_start.max(newest.tiered_end()) {
+        Some(if facts.local_start.0 > highest_start.max(newest.tiered_end()).max(self.switched_end(key)) {
             (ViolationKind::DeletedBeforeUpload, "has deleted records that are not in the bucket")
         } else if process.log_start(key)? > highest_visible_start {
             (ViolationKind::LogStartRoseWithoutReason, "has a log start above records that were never deleted")
@@ -366,6 +370,8 @@ fn describe_replica(facts: &TieredFacts) -> String {
         ..
     } = facts;
     let role = leader_epoch.map_or_else(String::new, |epoch| format!(", leads in epoch {epoch}"));
+    let damage = facts.reader.damage().into_iter().map(|damage| format!(", {:?} {:?}", damage.kind, damage.offsets));
+    let role = damage.fold(role, |text, damage| text + &damage);
     format!(
         "version {}, local {}..{log_end}, high watermark {high_watermark}, stable {last_stable_offset}, removal offset \
          {removal_offset}{role}{}",

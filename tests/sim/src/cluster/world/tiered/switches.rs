@@ -4,13 +4,46 @@
 use std::sync::Arc;
 
 use odradek_log::{DamageKind, LogDamage};
-use odradek_model::{BucketState, Offset, TieredPhase, TopicIdPartition};
+use odradek_model::{BrokerId, BucketState, Offset, TieredPhase, TopicIdPartition};
 
 use crate::cluster::profile::{TieredProfile, TieredWorkload};
+use crate::cluster::workload::{Observation, TRANSACTIONAL};
 use crate::cluster::world::World;
 use crate::{Happening, Violation, ViolationKind};
 
 impl World {
+    /// The topic for which the run switches tiered storage on or off.
+    pub(in crate::cluster) fn switched_topic(&self) -> &'static str {
+        if self.has_workload(TieredWorkload::Switches) && self.profile.transactions {
+            TRANSACTIONAL
+        } else {
+            TieredProfile::TOPIC
+        }
+    }
+
+    /// The offset below which a replica may have left records to a bucket that no longer has them; 0 if there was no switch.
+    pub(in crate::cluster::world) fn switched_end(&self, key: TopicIdPartition) -> Offset {
+        self.oracle.tiered.partitions.get(&key).map_or(0, |partition| partition.switched_end)
+    }
+
+    /// Notes that a switch to `state` has dropped the partition's objects. That alone excuses the loss of no record.
+    pub(super) fn note_dropped_objects(&mut self, key: TopicIdPartition, state: &BucketState) -> Result<(), Violation> {
+        let partition = self.oracle.tiered.partitions.entry(key).or_default();
+        let end = partition.end_before_switch(state);
+        partition.switched_end = partition.switched_end.max(end);
+        if let Some(before) = partition.state.filter(|before| before.objects.is_some() && self.profile.transactions) {
+            // No consumer may get to see the records that only the bucket has, but their transactions have to be whole.
+            let (from, to, records) = (before.log_start.0, before.tiered_end(), partition.visible_records().collect());
+            self.oracle.observe_client(0, &Observation::ReadCommitted { key, from, to, records })?;
+        }
+        if self.is_beyond_budget(key) {
+            // An elected replica may lack the uploaded records, and now uses their offsets again.
+            self.oracle.records.log_start_raised(key, end, (None, None))?;
+            self.oracle.records.forget_below(key, end);
+        }
+        Ok(())
+    }
+
     /// Notes that ordinary retention has raised the log start of a replica, which it may do between two switches.
     pub(in crate::cluster::world) fn note_expired_records(&mut self, key: TopicIdPartition, start: Offset) {
         if self.has_workload(TieredWorkload::Switches) {
@@ -65,19 +98,62 @@ impl World {
         Ok(())
     }
 
-    /// Whether the log lacks records, but only such that it may have to copy after a switch off.
+    /// Whether the log lacks only records that it has left to the bucket, and has a reason to copy them now: the partition is being
+    /// switched off, or the log is from before that.
     pub(in crate::cluster::world) fn is_backfilling(&self, id: usize, key: TopicIdPartition) -> bool {
         let Some(facts) = self.tiered_facts(id, key).filter(|_| self.has_workload(TieredWorkload::Switches)) else {
             return false;
         };
-        let once_uploaded = self.oracle.records.highest_log_start(key);
+        let once_uploaded = self.switched_end(key);
         let is_missing = |damage: &LogDamage| matches!(damage.kind, DamageKind::NotCopied | DamageKind::Missing);
-        facts.reader.is_damaged()
+        let may_be_old = self.machines[id].was_restored || self.tiered.moved_away.contains(&(id, key));
+        (facts.state.phase == TieredPhase::Backfilling || may_be_old)
+            && facts.reader.is_damaged()
             && facts.reader.damage().iter().all(|damage| is_missing(damage) && damage.offsets.end <= once_uploaded)
     }
 
-    /// Whether a partition is leaving tiered storage, so that its oldest records may have only one copy.
-    pub(in crate::cluster) fn is_switching_off(&self) -> bool {
-        self.tiered_states().iter().any(|(_, state)| state.phase.is_switching_off())
+    /// Whether a replica has given up its log because its backfill could not be patched in. A crash may then leave it without a log.
+    pub(in crate::cluster::world) fn copies_log_again(&self, id: usize, key: TopicIdPartition) -> bool {
+        let is_lost = self
+            .newest_image
+            .partition(key)
+            .is_some_and(|partition| partition.lost_logs.contains(&BrokerId(id as i32)));
+        is_lost && self.switched_end(key) > 0
+    }
+
+    /// Whether the broker has the only copy of records that a switch off has left to the volumes, or is about to. The user's guide
+    /// warns of that, so their loss is beyond the budget.
+    pub(in crate::cluster) fn has_only_copy_after_switch(&self, id: usize) -> bool {
+        let broker = BrokerId(id as i32);
+        self.newest_image.partitions_on(broker).any(|(key, _, partition)| {
+            let Some(own) = self.tiered_facts(id, key).filter(|_| self.switched_end(key) > 0) else { return false };
+            let needed_from = own.local_start.0.max(self.complete_from(key)).max(self.tiered_end(key));
+            let has_copy = |other: &BrokerId| {
+                let facts = self.tiered_facts(other.0 as usize, key).filter(|_| self.is_as_registered(*other));
+                *other != broker
+                    && !partition.adding.contains(other)
+                    && facts.is_some_and(|facts| facts.intact_start <= needed_from)
+            };
+            needed_from < self.switched_end(key) && partition.replicas.len() > 1 && !partition.isr.iter().any(has_copy)
+        })
+    }
+
+    /// Checks that each switch off has ended after the faults, and that no replica still has to copy records because of one.
+    pub(in crate::cluster) fn check_switches_ended(&self) -> Result<(), Violation> {
+        for (key, state) in self.tiered_states().into_iter().filter(|(key, _)| self.leader_id(*key).is_some()) {
+            if state.phase.is_switching_off() || (0..self.machines.len()).any(|id| self.is_backfilling(id, key)) {
+                let reason = format!("does not complete the switch, or the backfill after it: {state:?}");
+                return Err(self.with_partition(key, Violation::new(ViolationKind::UploadsStuck, reason)));
+            }
+        }
+        Ok(())
+    }
+
+    /// A broker whose replica of the switched topic's first partition begins later than another one.
+    pub(in crate::cluster) fn shortest_replica(&self) -> Option<usize> {
+        let key = *self.partitions_of(&[self.switched_topic()]).first()?;
+        let starts = (0..self.machines.len()).filter_map(|id| Some((self.tiered_facts(id, key)?.local_start, id)));
+        let ((lowest, _), (highest, id)) = starts.clone().min().zip(starts.max())?;
+        (highest > lowest).then_some(id)
     }
 }
