@@ -2,28 +2,34 @@
 //! Ends a bucket conflict, once a person has approved it, by moving each partition forward to the newest records in
 //! the bucket.
 //!
-//! Each step can be repeated, so the next controller simply starts over. An object that cannot be read is never skipped:
-//! the adoption waits, and the status names the object, until it is readable or a person has removed it.
+//! Each step can be repeated, so the next controller simply starts over. A damaged object that could change the choice of a chain is
+//! skipped only if it has a substitute. Otherwise the adoption waits, and the status names the object, until it is readable or a
+//! person has removed it.
 //!
 //! A copy of a cluster also causes a conflict in the original, and only a person knows which of the two counts. The
 //! original *resumes* instead: it ends the conflict without changing any partition.
+//!
+//! `search` chooses the chain of a partition, `rivals` compares it with the objects that compete with it, and `lost_head` describes
+//! a chain whose last records are only in substitutes.
+
+mod lost_head;
+mod rivals;
+mod search;
+
 use std::collections::BTreeMap;
 
-use odradek_metadata::{AdoptedPartition, AlterBackup, AlterBucket, Image};
+use odradek_metadata::{AlterBackup, AlterBucket, Image};
 use odradek_model::{
-    ADOPT_STALL_ID, BACKUP_ENABLE, BackupPhase, BucketPhase, BucketState, LogStart, ObjectEntry, ObjectName, Offset,
-    RESUME_STALL_ID, TieredObjects, TieredPhase, TopicDefaults, TopicIdPartition, TopicOverrides, TopicSettings,
+    ADOPT_STALL_ID, BACKUP_ENABLE, BackupPhase, BucketPhase, RESUME_STALL_ID, TieredPhase, TopicDefaults,
+    TopicIdPartition, TopicOverrides, TopicSettings,
 };
 use odradek_platform::threads::on_blocking_thread;
-use odradek_tiering::bucket_manager::{
-    ChainFinder, Evidence, decode_snapshot, is_duplicate, is_expired, max_snapshot_bytes,
-};
-use odradek_tiering::keys::{ParsedKey, object_key, parse_key, partition_prefix, snapshot_key, topic_prefix};
-use odradek_tiering::merge::MAX_MERGED_BYTES;
-use odradek_tiering::{Footer, PlantedBug};
+use odradek_tiering::PlantedBug;
+use odradek_tiering::bucket_manager::{Evidence, decode_snapshot, max_snapshot_bytes};
+use odradek_tiering::keys::{ParsedKey, parse_key, partition_prefix, snapshot_key, topic_prefix};
 use tracing::{info, warn};
 
-use super::orphans::{LiveChain, Verdict};
+use self::search::Search;
 use super::requests::{BackOff, Listing, alter_backup_fully, execute};
 use super::snapshots::list_and_check;
 use super::{BucketManager, ManagerError, ManagerParts};
@@ -111,7 +117,7 @@ async fn take_step(
     if let Some(state) = state.filter(|state| state.phase == BackupPhase::Uploading) {
         reset_backup(parts, key, state.generation).await?;
     } else if let Some(state) = state.filter(|state| state.phase == TieredPhase::Active) {
-        let found = search(manager, key, &state, adoption.lost.as_ref()).await?;
+        let found = Box::pin(Search::new(parts, key, &state, adoption.lost.as_ref()).run()).await?;
         if found.objects.is_some() || found.is_chain_deleted || found.log_start > state.log_start {
             let (log_start, tiered_end) = (found.log_start.0, found.objects.map(|objects| objects.head.name.end));
             let outcome = execute(parts, AlterBucket::Adopt { conflict_id, partition: Box::new(found) }).await;
@@ -276,212 +282,4 @@ fn retention_limits(overrides: &TopicOverrides, defaults: &TopicDefaults) -> [(&
     let bytes = settings.retention_bytes.and_then(|bytes| i64::try_from(bytes).ok());
     [("retention.ms", settings.retention_ms), ("retention.bytes", bytes)]
         .map(|(name, limit)| (name, limit.filter(|_| settings.cleanup.delete)))
-}
-
-/// Finds the log start and the best chain of a partition.
-async fn search(
-    manager: &BucketManager,
-    key: TopicIdPartition,
-    state: &BucketState,
-    lost: Option<&Evidence>,
-) -> Result<AdoptedPartition, ManagerError> {
-    let parts = &manager.parts;
-    // A cluster with a conflict may have been restored itself, so its commits prove nothing against other chains.
-    let trusted = lost.filter(|lost| !lost.has_conflict);
-    let state = lost.and_then(|lost| lost.state(key)).map_or(*state, |lost| state.starting_at(lost.log_start));
-    let mut highest_epoch = lost.and_then(|lost| lost.leader_epoch(key)).unwrap_or(0);
-    let own_head = state.objects.map(|objects| objects.head.name);
-    let mut is_chain_deleted =
-        lost.zip(own_head).is_some_and(|(lost, head)| lost.is_expired(&ParsedKey::Object(key, head)));
-    let mut finder = ChainFinder::default();
-    let prefix = partition_prefix(key);
-    let mut listing = Listing::new(parts, &prefix);
-    while let Some(page) = listing.next_page().await? {
-        for listed in page {
-            let ParsedKey::Object(_, name) = parse_key(&listed.key) else { continue };
-            highest_epoch = highest_epoch.max(name.leader_epoch);
-            if is_expired(&state, &name) {
-                continue;
-            }
-            if own_head == Some(name) || name.generation > state.generation {
-                is_chain_deleted = false;
-            }
-            if !is_superseded(parts, trusted, key, name, listed.size).await? {
-                finder.visit(name, listed.size).map_err(|error| ManagerError::Other(format!("{prefix}: {error}")))?;
-            }
-        }
-    }
-    let without_chain = AdoptedPartition {
-        key,
-        generation: state.generation,
-        log_start: state.log_start,
-        objects: None,
-        is_chain_deleted: false,
-        highest_epoch,
-    };
-    // A newer generation that the lost metadata has reached counts even without further records, because the other cluster
-    // may have deleted the objects of this cluster's generation.
-    let lost_generation = lost.and_then(|lost| lost.state(key)).map_or(0, |lost| lost.generation);
-    // If the other cluster has deleted the topic or left the generation, a hole in this cluster's chain is no accident.
-    let is_given_up = trusted.is_some_and(|lost| lost.state(key).is_none() || lost_generation > state.generation);
-    for listed in finder.ending_above(state.tiered_end() - 1) {
-        let replaces_chain = state.generation < listed.head.generation && listed.head.generation <= lost_generation;
-        if listed.head.end == state.tiered_end() && !replaces_chain {
-            continue;
-        }
-        let footer =
-            parts.bucket.with_retries(|| chain::read_footer(&parts.bucket, key, listed.head, listed.head_size)).await?;
-        let log_start = state.log_start.max(footer.state.log_start);
-        let mut connects = listed.base <= log_start.0;
-        for committed in [(!is_given_up).then_some(&state), lost.and_then(|lost| lost.state(key))].into_iter().flatten()
-        {
-            connects = connects || continues_committed(parts, key, listed.base, &footer, committed).await?;
-        }
-        if connects && log_start.0 < listed.head.end {
-            let objects = Some(summarize(parts, key, &footer, log_start).await?);
-            if listed.head.leader_epoch < highest_epoch {
-                // A trusted snapshot decides up to its tiered end, and the approval gives up this cluster's own uploads.
-                let decided = trusted
-                    .and_then(|lost| lost.state(key))
-                    .map_or(0, |lost| lost.tiered_end().max(state.tiered_end()));
-                let chosen = BucketState { generation: listed.head.generation, log_start, objects, ..state };
-                let live = LiveChain { manager, key, state: &chosen };
-                check_later_uploads(&live, listed.head, decided, state.generation, trusted).await?;
-            }
-            return Ok(AdoptedPartition { log_start, objects, ..without_chain });
-        }
-        let (from, to) = (listed.base, listed.head.end);
-        warn!(%prefix, from, to, "objects do not connect to the log start; keeping them without adopting them");
-    }
-    Ok(AdoptedPartition { is_chain_deleted, ..without_chain })
-}
-
-/// Whether an object competes with the head of the trusted snapshot. A later merge overlaps that head too, but contains its
-/// batches.
-async fn is_superseded(
-    parts: &ManagerParts,
-    trusted: Option<&Evidence>,
-    key: TopicIdPartition,
-    name: ObjectName,
-    size: u64,
-) -> Result<bool, RemoteError> {
-    let competing = trusted.filter(|lost| lost.is_superseded(key, &name)).and_then(|lost| lost.state(key)?.objects);
-    let Some(TieredObjects { head, .. }) = competing else { return Ok(false) };
-    // The key rules out most objects, whose footers then need not be readable.
-    let if_merged = ObjectEntry { name, merges: u32::MAX, ..head };
-    if name.leader_epoch < head.name.leader_epoch || !if_merged.replaces(&head) {
-        return Ok(true);
-    }
-    let bucket = &parts.bucket;
-    if !bucket.with_retries(|| chain::read_footer(bucket, key, name, size)).await?.entry.replaces(&head) {
-        return Ok(true);
-    }
-    let read = |name: ObjectName, size: u64| {
-        let max_bytes = MAX_MERGED_BYTES as usize;
-        bucket.with_retries(move || chain::read_batches(bucket, key, name, size, head.name.base, max_bytes))
-    };
-    match Box::pin(read(head.name, head.size)).await {
-        Ok(batches) => Ok(!is_duplicate(&batches, &Box::pin(read(name, size)).await?)),
-        // The merged object is then the only copy of the head's records.
-        Err(RemoteError::Missing { .. } | RemoteError::Damaged { .. }) => Ok(false),
-        Err(error @ RemoteError::Unavailable(_)) => Err(error),
-    }
-}
-
-/// Fails if a later leader has uploaded other records than the chosen chain contains above the offset `decided`. Either that
-/// leader belonged to a restored cluster, or the chain was never committed, and the bucket does not show which is true.
-async fn check_later_uploads(
-    chosen: &LiveChain<'_>,
-    head: ObjectName,
-    decided: Offset,
-    own_generation: u32,
-    trusted: Option<&Evidence>,
-) -> Result<(), ManagerError> {
-    let (parts, key) = (&chosen.manager.parts, chosen.key);
-    // A generation that no metadata has reached may never have been committed, so the earlier ones still compete with it.
-    let reached = trusted.and_then(|lost| lost.state(key)).map_or(0, |lost| lost.generation).max(own_generation);
-    let generations = reached.min(head.generation)..=head.generation;
-    let prefix = partition_prefix(key);
-    let mut listing = Listing::new(parts, &prefix);
-    while let Some(page) = listing.next_page().await? {
-        for listed in page {
-            let ParsedKey::Object(_, name) = parse_key(&listed.key) else { continue };
-            let is_later = generations.contains(&name.generation) && name.leader_epoch > head.leader_epoch;
-            let overlaps = decided.max(chosen.state.log_start.0) < name.end && name.end <= head.end;
-            if !is_later || !overlaps || is_superseded(parts, trusted, key, name, listed.size).await? {
-                continue;
-            }
-            match chosen.examine(name, listed.size).await? {
-                Verdict::Live { .. } | Verdict::Duplicate | Verdict::Gone => {}
-                Verdict::ChainUnreadable(_, error) => return Err(error.into()),
-                Verdict::Unproven => {
-                    let [later, longer] = [name, head].map(|name| parts.bucket.full_key(&object_key(key, &name)));
-                    return Err(ManagerError::Other(format!(
-                        "object {later} from a later leader differs from the chain that ends with {longer}; move the \
-                         object whose records you give up out of the bucket"
-                    )));
-                }
-            }
-        }
-    }
-    Ok(())
-}
-
-/// Whether the objects from `base` to `footer` belong to the chain of a committed state, although an earlier object is
-/// missing. That object was lost, and must not cost all records after it. Other holes are uploads that never finished.
-async fn continues_committed(
-    parts: &ManagerParts,
-    key: TopicIdPartition,
-    base: Offset,
-    footer: &Footer,
-    committed: &BucketState,
-) -> Result<bool, RemoteError> {
-    let Some(objects) = committed.objects else { return Ok(false) };
-    let (head, last) = (objects.head.name, footer.entry.name);
-    if head.generation != last.generation || !(base..=last.end).contains(&head.end) {
-        return Ok(false);
-    }
-    // Only listed objects are looked up: the committed head, a merge that has replaced it, or else its successor.
-    let offset = base.max(head.end - 1);
-    let state = BucketState { objects: Some(TieredObjects { head: footer.entry, ..objects }), ..*committed };
-    let entries = parts.bucket.with_retries(|| chain::entries_at(&parts.bucket, key, &state, offset)).await?;
-    Ok(entries
-        .first()
-        .is_some_and(|entry| entry.name == head || entry.name.previous == head.id || entry.replaces(&objects.head)))
-}
-
-/// Walks through the head's list, to find the oldest object and the largest timestamp.
-async fn summarize(
-    parts: &ManagerParts,
-    key: TopicIdPartition,
-    footer: &Footer,
-    log_start: LogStart,
-) -> Result<TieredObjects, RemoteError> {
-    let head = footer.entry;
-    // The default for the oldest object ends at 0, so readers take it for stale.
-    let mut objects = TieredObjects { head, end_epoch: footer.state.end_epoch, ..TieredObjects::default() };
-    let state = BucketState {
-        phase: BucketPhase::Tiered(TieredPhase::Active),
-        generation: head.name.generation,
-        version: 0,
-        log_start,
-        objects: Some(objects),
-    };
-    let mut offset = log_start.0;
-    while offset < head.name.end {
-        let entries = parts.bucket.with_retries(|| chain::entries_at(&parts.bucket, key, &state, offset)).await?;
-        let Some(last) = entries.last().filter(|last| last.name.end > offset) else {
-            let reason = format!("its list contains no object for offset {offset}");
-            return Err(parts.bucket.damaged(&object_key(key, &head.name), reason));
-        };
-        if offset == log_start.0 {
-            objects.oldest = entries[0];
-        }
-        for entry in &entries {
-            let timestamp = if entry.max_timestamp < 0 { entry.created_ms } else { entry.max_timestamp };
-            objects.max_timestamp = objects.max_timestamp.max(timestamp);
-        }
-        offset = last.name.end;
-    }
-    Ok(objects)
 }

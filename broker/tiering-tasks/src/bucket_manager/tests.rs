@@ -1,12 +1,14 @@
 // SPDX-License-Identifier: Apache-2.0
 //! The bucket manager with a bucket in memory and the controller's real decisions, on a paused clock.
 mod backup;
+mod lost_objects;
 mod merges;
 
 use std::pin::Pin;
 use std::time::Duration;
 
 use bytes::Bytes;
+use odradek_log::EpochEntry;
 use odradek_metadata::records::{
     BrokerSettingRecord, PartitionRecord, TieredPartitionRecord, TopicRecord, TopicSettingRecord,
 };
@@ -122,10 +124,19 @@ impl Test {
             id,
             previous: before.id,
         };
+        let list = previous.map_or_else(|| ObjectList::new(2), |footer| footer.list.clone());
+        self.store_object(name, &list, 0, differs_at)
+    }
+
+    /// All records have the leader epoch `epoch`.
+    fn store_object(&self, name: ObjectName, list: &ObjectList, epoch: i32, differs_at: Option<Offset>) -> Footer {
         let mut builder = ObjectBuilder::new(200, 0).for_backup(self.phase.is_backup());
-        for base_offset in name.base..end {
-            let mut batch =
-                BatchBuilder::new(BatchOptions { base_offset, partition_leader_epoch: 0, ..BatchOptions::default() });
+        for base_offset in name.base..name.end {
+            let mut batch = BatchBuilder::new(BatchOptions {
+                base_offset,
+                partition_leader_epoch: epoch,
+                ..BatchOptions::default()
+            });
             let value = if differs_at == Some(base_offset) { "other" } else { "value" };
             batch.append(base_offset, None, Some(value.as_bytes()), &[]);
             builder.push(&batch.build()).unwrap();
@@ -133,13 +144,12 @@ impl Test {
         let state = FooterState {
             topic_name: "t".into(),
             log_start: LogStart(0),
-            end_epoch: 0,
+            end_epoch: epoch,
             producers: Bytes::new(),
-            epochs: Vec::new(),
+            epochs: vec![EpochEntry { epoch, start_offset: 0 }],
             aborted: Vec::new(),
         };
-        let list = previous.map_or_else(|| ObjectList::new(2), |footer| footer.list.clone());
-        let (bytes, footer) = builder.finish(self.key, name, &list, state, 0).unwrap();
+        let (bytes, footer) = builder.finish(self.key, name, list, state, 0).unwrap();
         self.store.insert(&self.path(&footer), bytes);
         footer
     }
@@ -158,7 +168,8 @@ impl Test {
 
     fn commit(&mut self, log_start: Offset, end: Offset) {
         let [oldest, head] = [log_start, end - 1].map(|offset| self.chain[offset as usize / 10].entry);
-        let objects = Some(TieredObjects { head, oldest, ..TieredObjects::default() });
+        let objects =
+            Some(TieredObjects { head, oldest, max_timestamp: head.max_timestamp, ..TieredObjects::default() });
         let (log_start, version) = (LogStart(log_start), self.image.end_offset());
         let state = BucketState { phase: self.phase, generation: self.generation, version, log_start, objects };
         self.apply(&[TieredPartitionRecord::new(self.key, &state).into()]);

@@ -31,6 +31,22 @@ pub(crate) fn batch(base_offset: Offset) -> Bytes {
     builder.build()
 }
 
+/// The first batch that a reader gets at an offset, from the chain or else from a fallback. `None` if the read fails.
+pub(crate) async fn read_at(
+    bucket: &Bucket,
+    key: TopicIdPartition,
+    state: &BucketState,
+    offset: Offset,
+) -> Option<Bytes> {
+    if let Ok(entries) = entries_at(bucket, key, state, offset).await
+        && let Ok(batch) = read_batches(bucket, key, entries[0].name, entries[0].size, offset, 0).await
+    {
+        return Some(batch);
+    }
+    let entry = crate::fallback::find(bucket, key, state, offset).await.unwrap()?;
+    read_batches(bucket, key, entry.name, entry.size, offset, 0).await.ok()
+}
+
 /// Each object spans 1,000 offsets, of which the first six have records. Each batch is a block, and three objects a group.
 pub(crate) struct Chain {
     pub(crate) store: MemoryStore,

@@ -22,7 +22,7 @@ impl Test {
     }
 
     /// Replaces the objects 10-20 and 20-30 by one that ends at 40. Returns them.
-    fn merge_chain(&mut self) -> [Footer; 2] {
+    pub(super) fn merge_chain(&mut self) -> [Footer; 2] {
         let inputs = [1, 2].map(|index| self.chain[index].clone());
         let merged = self.merge(&inputs.each_ref().map(|input| input.entry), &self.chain[3]);
         self.chain[1..].fill(merged);
