@@ -63,6 +63,18 @@ pub(crate) async fn find(
     Ok(found.map(|footer| footer.entry))
 }
 
+/// Finds and remembers a proven object that is no substitute, and is intact as a whole.
+pub(crate) async fn find_object(
+    bucket: &Bucket,
+    key: TopicIdPartition,
+    state: &BucketState,
+    offset: Offset,
+) -> Result<Option<ObjectEntry>, RemoteError> {
+    let candidates = list_objects(bucket, key, state, offset, offset + 1).await?;
+    let mut search = Search::new(bucket, key, state, offset);
+    Ok(Box::pin(search.first_proven(&candidates, 0..Offset::MAX)).await?.map(|footer| footer.entry))
+}
+
 /// Finds and remembers a proven substitute that is intact from `offset` on.
 pub(crate) async fn find_substitute(
     bucket: &Bucket,

@@ -104,11 +104,11 @@ async fn read_head(
         return Err("the replica is closed".to_owned());
     };
     let footer = match chain::read_footer_unless_given_up(bucket, key, head.name, head.size).await {
-        Err(error @ (RemoteError::Missing { .. } | RemoteError::Damaged { .. }))
+        unreadable @ (Ok(None) | Err(RemoteError::Missing { .. } | RemoteError::Damaged { .. }))
             if facts.state.objects.is_some_and(|current| current.head == head) =>
         {
             let substitute = fallback::find_head_substitute(bucket, key, &facts.state).await;
-            substitute.and_then(|found| found.map(Some).ok_or(error))
+            substitute.and_then(|found| if found.is_some() { Ok(found) } else { unreadable })
         }
         result => result,
     };

@@ -1,10 +1,12 @@
 // SPDX-License-Identifier: Apache-2.0
 //! Tests of the choice of a backup and of the walk, and the source cluster that the tests of restores use too.
+mod fallbacks;
+
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
-use odradek_log::ProducerSnapshot;
+use odradek_log::{EpochEntry, ProducerSnapshot};
 use odradek_metadata::records::{PartitionRecord, TieredClusterRecord, TieredPartitionRecord, TopicRecord};
 use odradek_metadata::{Record, bootstrap};
 use odradek_model::{
@@ -17,7 +19,7 @@ use odradek_records::{BatchBuilder, BatchOptions};
 use odradek_tiering::bucket_manager::encode_snapshot;
 use odradek_tiering::keys::{object_key, snapshot_key};
 use odradek_tiering::merge::{MergeInput, merge_objects};
-use odradek_tiering::{FooterState, ObjectBuilder, ObjectList, TRAILER_BYTES};
+use odradek_tiering::{Footer, FooterState, ObjectBuilder, ObjectList, TRAILER_BYTES};
 use tokio::time::sleep;
 
 use super::walk::{Target, Transfer};
@@ -59,22 +61,12 @@ impl Source {
         let key = TopicIdPartition { topic: TopicId(platform.uuid()), partition: 0 };
         let mut source = Self { store, platform, image: new_image("old"), key, entries: Vec::new() };
         let mut list = ObjectList::new(3);
-        for previous in 0..8_u64 {
-            let base = previous as Offset * 10;
-            let name = ObjectName { generation: 2, base, end: base + 10, leader_epoch: 7, id: previous + 1, previous };
-            let mut builder = ObjectBuilder::new(1, 0);
-            builder.push(&chain::tests::batch(base + 8)).unwrap();
-            let state = FooterState {
-                topic_name: topic.to_owned(),
-                log_start: LogStart(0),
-                end_epoch: previous as i32,
-                producers: producers.encode().into(),
-                epochs: Vec::new(),
-                aborted: Vec::new(),
-            };
-            let (object, footer) = builder.finish(key, name, &list, state, 0).unwrap();
+        for (index, uploader) in (0..).zip([1_u64, 2, 2, 3, 3, 3, 3, 3]) {
+            let (base, id) = (index as Offset * 10, (uploader << 32) + index);
+            let previous = source.entries.last().map_or(0, |last| last.name.id);
+            let name = ObjectName { generation: 2, base, end: base + 10, leader_epoch: 7, id, previous };
+            let footer = source.store_object(topic, name, &list, producers);
             source.entries.push(footer.entry);
-            source.store.insert(&source.path("old", previous as usize), object);
             list = footer.list;
         }
         let (id, replicas) = (Bytes::copy_from_slice(key.topic.0.as_bytes()), vec![0, 1]);
@@ -86,6 +78,23 @@ impl Source {
         source.apply(TieredPartitionRecord::new(key, &state));
         source.upload_snapshot("old", 1);
         source
+    }
+
+    /// Stores an object whose only batch has its last two offsets. Every tenth offset begins a leader epoch.
+    fn store_object(&self, topic: &str, name: ObjectName, list: &ObjectList, producers: &ProducerSnapshot) -> Footer {
+        let (mut builder, end_epoch) = (ObjectBuilder::new(1, 0), (name.end / 10 - 1) as i32);
+        builder.push(&chain::tests::batch(name.end - 2)).unwrap();
+        let state = FooterState {
+            topic_name: topic.to_owned(),
+            log_start: LogStart(0),
+            end_epoch,
+            producers: producers.encode().into(),
+            epochs: (0..=end_epoch).map(|epoch| EpochEntry { epoch, start_offset: Offset::from(epoch) * 10 }).collect(),
+            aborted: Vec::new(),
+        };
+        let (object, footer) = builder.finish(self.key, name, list, state, 0).unwrap();
+        self.store.insert(&format!("old/{}", object_key(self.key, &name)), object);
+        footer
     }
 
     pub(crate) fn apply(&mut self, record: impl Into<Record>) {
@@ -471,7 +480,12 @@ async fn a_verification_follows_a_source_that_has_deleted_an_expired_object() {
 async fn a_verification_follows_a_source_that_has_deleted_the_input_of_a_merge() {
     for (deleted, expected) in [(&[6][..], (2, 0)), (&[3], (1, 1)), (&[3, 6], (2, 1))] {
         let mut source = Source::new("t", BucketPhase::Tiered(TieredPhase::Active));
+        // The upload that ends at 80 merges, so snapshot 1 ends at 70.
         let state = source.state();
+        let objects = state.objects.map(|objects| TieredObjects { head: source.entries[6], end_epoch: 6, ..objects });
+        source.apply(TieredPartitionRecord::new(source.key, &BucketState { objects, ..state }));
+        source.store.remove(source.store.objects().keys().find(|key| key.contains("/snapshots/")).unwrap());
+        source.upload_snapshot("old", 1);
         let [input, object] = [6, 7].map(|index| source.store.object(&source.path("old", index)).unwrap());
         let (_, mut footer) = odradek_tiering::decode_object(source.key, &source.entries[7].name, &object).unwrap();
         // A merge always ends above the head that it replaces.

@@ -4,9 +4,12 @@
 //! An object is written only after its check. So a walk skips the objects that the target already contains, and is cheap to
 //! repeat. An unavailable store fails the walk, and never counts as a loss.
 //!
-//! A tiered partition loses only the offsets of an unreadable object, and consumers get an error there. A backup becomes a
-//! local log, in which a hole would go unnoticed, and could contain the tombstones for earlier values. So a backup keeps only
-//! its newest unbroken run of intact objects.
+//! A tiered partition loses only the offsets that its readers cannot read either, and consumers get an error there. A backup
+//! becomes a local log, in which a hole would go unnoticed, and could contain the tombstones for earlier values. So a backup keeps
+//! only its newest unbroken run of intact objects. `unreadable` handles the offsets at which a chain fails.
+
+mod unreadable;
+
 use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::Arc;
@@ -28,8 +31,7 @@ use super::Loss;
 use super::parallel::{MAX_PARALLEL, in_parallel};
 use super::window::ReadWindow;
 use crate::bucket::{Bucket, RemoteError};
-use crate::chain::{self, UnusableList};
-use crate::fallback;
+use crate::chain;
 use crate::replica_source::producers_of;
 
 /// Further losses are only counted. This keeps the report about an emptied bucket below a megabyte.
@@ -122,9 +124,10 @@ impl WalkOutcome {
 /// The result for one object.
 enum Checked {
     Intact(ObjectEntry),
-    /// An administrator of the source has given this tiered object up.
-    GivenUp(ObjectName),
-    Lost(ObjectName, String),
+    /// Unreadable offsets of a tiered partition end here. The outcome already counts their fallbacks and their losses.
+    Passed(Offset),
+    /// Unreadable offsets of a backup end here, and have this defect.
+    Broken(Offset, String),
 }
 
 /// The newest unbroken run of intact objects in a backup, as far as the walk has come.
@@ -200,30 +203,28 @@ impl<'a> Walk<'a> {
 
     async fn visit_partition(&self, partition: &PartitionChain) -> Result<(), RemoteError> {
         let (mut offset, mut run) = (partition.state.log_start.0, IntactRun::default());
+        let mut has_unreadable = false;
         while offset < partition.state.tiered_end() {
             for checked in self.visit_next_objects(partition, offset).await? {
                 offset = match checked {
                     Checked::Intact(entry) => {
                         run.push(entry);
-                        let mut outcome = self.outcome.lock();
-                        outcome.objects += 1;
-                        outcome.bytes = outcome.bytes.saturating_add(entry.size);
+                        self.count_object(&entry);
                         entry.name.end
                     }
-                    Checked::GivenUp(name) => {
-                        self.outcome.lock().given_up += 1;
-                        name.end
+                    Checked::Passed(end) => {
+                        has_unreadable = true;
+                        end
                     }
-                    Checked::Lost(name, defect) => {
-                        if partition.state.phase.is_backup() {
-                            run.defect_after = Some(defect);
-                        } else {
-                            self.add_loss(partition, offset..name.end, defect);
-                        }
-                        name.end
+                    Checked::Broken(end, defect) => {
+                        run.defect_after = Some(defect);
+                        end
                     }
                 };
             }
+        }
+        if has_unreadable {
+            Box::pin(self.approve_copies(partition)).await?;
         }
         if run.defect_before.is_some() || run.defect_after.is_some() {
             self.shorten_backup(partition, run).await?;
@@ -244,7 +245,18 @@ impl<'a> Walk<'a> {
         };
         assert!(!entries.is_empty(), "a lookup below the tiered end finds an object or fails");
         let is_copied = self.find_copies(key, &entries).await?;
-        in_parallel(entries.len(), |index| self.visit_object(partition, &entries[index], is_copied[index])).await
+        let mut listed = Vec::new();
+        if self.reads_only_footers(partition) {
+            let offsets = entries[0].name.base..entries[entries.len() - 1].name.end;
+            listed = unreadable::list_names(source, partition, offsets).await?;
+        }
+        in_parallel(entries.len(), |index| self.visit_object(partition, &entries[index], is_copied[index], &listed))
+            .await
+    }
+
+    fn reads_only_footers(&self, partition: &PartitionChain) -> bool {
+        self.target.is_some_and(|target| matches!(target.transfer, Transfer::Copy(_)))
+            && !partition.state.phase.is_backup()
     }
 
     /// For each of these consecutive objects, whether the target lists it with the right size.
@@ -270,18 +282,26 @@ impl<'a> Walk<'a> {
         Ok(is_copied)
     }
 
+    /// `listed` contains the objects and substitutes that could stand in for blocks which the walk does not read.
     async fn visit_object(
         &self,
         partition: &PartitionChain,
         entry: &ObjectEntry,
         is_copied: bool,
+        listed: &[ObjectName],
     ) -> Result<Checked, RemoteError> {
         let _slot = self.slots.acquire().await.expect("the semaphore is never closed");
         // The boxes keep the many futures small that wait for a slot.
         let result = if is_copied { Ok(()) } else { Box::pin(self.check_and_copy(partition, entry)).await };
         let checked = match result {
-            Ok(()) => Checked::Intact(*entry),
-            Err(error) => Box::pin(self.visit_unreadable(partition, entry.name, error)).await?,
+            Ok(()) => {
+                let name = entry.name;
+                if listed.iter().any(|other| *other != name && other.base < name.end && name.base < other.end) {
+                    Box::pin(self.copy_fallbacks_if_damaged(partition, *entry)).await?;
+                }
+                Checked::Intact(*entry)
+            }
+            Err(error) => Box::pin(self.visit_unreadable(partition, entry.name, entry.name.base, error)).await?,
         };
         let visited_bytes = {
             let mut outcome = self.outcome.lock();
@@ -297,7 +317,7 @@ impl<'a> Walk<'a> {
         let (source, key) = (self.source, partition.key);
         let new_key = self.target.map_or(key, |target| target.key(key));
         let (reads_records, bytes) = match self.target.map(|target| target.transfer) {
-            Some(Transfer::Copy(_)) if !partition.state.phase.is_backup() => {
+            _ if self.reads_only_footers(partition) => {
                 (false, entry.size.saturating_sub(entry.record_bytes).saturating_add(FOOTER_READ_BYTES))
             }
             Some(Transfer::Rebind(_)) => (true, entry.size.saturating_mul(2)),
@@ -326,93 +346,6 @@ impl<'a> Walk<'a> {
         } else {
             bucket.with_retries(|| bucket.put(&path, object.clone())).await
         }
-    }
-
-    /// Handles an offset to which no readable list leads. The result ends above that offset.
-    async fn visit_unlisted(
-        &self,
-        partition: &PartitionChain,
-        offset: Offset,
-        unusable: UnusableList,
-    ) -> Result<Checked, RemoteError> {
-        if let Some(entry) = self.visit_fallbacks(partition, offset..offset + 1).await? {
-            return Ok(Checked::Intact(entry));
-        }
-        let (source, UnusableList { owner, error, .. }) = (self.source, unusable);
-        let name = source.with_retries(|| chain::rewind_over_given_up(source, partition.key, owner, offset)).await?;
-        if name.end <= offset {
-            return Err(error);
-        }
-        if name.base <= offset {
-            return self.visit_unreadable(partition, name, error).await;
-        }
-        // The names of the objects before it are unknown. A single predecessor stands for all of them in the target, so that
-        // retention can pass their offsets.
-        let unknown = ObjectName { base: offset, end: name.base, id: name.previous, previous: 0, ..name };
-        self.add_missing(partition.key, unknown);
-        self.lose_object(partition, unknown, format!("no readable list leads to these offsets, since {error}")).await
-    }
-
-    async fn visit_unreadable(
-        &self,
-        partition: &PartitionChain,
-        name: ObjectName,
-        error: RemoteError,
-    ) -> Result<Checked, RemoteError> {
-        let (source, key) = (self.source, partition.key);
-        if matches!(error, RemoteError::Unavailable(_)) {
-            return Err(error);
-        }
-        if !partition.state.phase.is_backup() && source.with_retries(|| chain::is_given_up(source, key, &name)).await? {
-            self.give_up(key, name).await?;
-            return Ok(Checked::GivenUp(name));
-        }
-        if let Some(entry) = self.visit_fallbacks(partition, name.base..name.end).await? {
-            return Ok(Checked::Intact(entry));
-        }
-        if matches!(error, RemoteError::Missing { .. }) {
-            self.add_missing(key, name);
-        }
-        self.lose_object(partition, name, error.to_string()).await
-    }
-
-    /// Checks and copies the [fallbacks](fallback) for these offsets of a tiered partition. Returns the last one if they leave no
-    /// offset out.
-    async fn visit_fallbacks(
-        &self,
-        partition: &PartitionChain,
-        offsets: Range<Offset>,
-    ) -> Result<Option<ObjectEntry>, RemoteError> {
-        let (source, key, state) = (self.source, partition.key, &*partition.state);
-        let (mut next, mut last) = (offsets.start.max(state.log_start.0), None);
-        while next < offsets.end && state.phase.is_tiered() {
-            last = source.with_retries(|| Box::pin(fallback::find(source, key, state, next))).await?;
-            let Some(entry) = last else { break };
-            if fallback::if_readable(Box::pin(self.check_and_copy(partition, &entry)).await)?.is_none() {
-                return Ok(None);
-            }
-            next = entry.name.end;
-        }
-        Ok(last)
-    }
-
-    async fn lose_object(
-        &self,
-        partition: &PartitionChain,
-        name: ObjectName,
-        defect: String,
-    ) -> Result<Checked, RemoteError> {
-        if !partition.state.phase.is_backup() && self.target.is_some_and(|target| target.accepts_loss) {
-            self.give_up(partition.key, name).await?;
-        }
-        Ok(Checked::Lost(name, defect))
-    }
-
-    /// Marks an object as given up in the target.
-    async fn give_up(&self, key: TopicIdPartition, name: ObjectName) -> Result<(), RemoteError> {
-        let Some(target) = self.target else { return Ok(()) };
-        let (bucket, path) = (target.bucket, object_key(target.key(key), &name));
-        bucket.with_retries(|| bucket.put(&path, Bytes::from(chain::GIVEN_UP_TEXT))).await
     }
 
     /// Computes the state that contains only the run, and reports all offsets whose records this gives up.
@@ -453,6 +386,12 @@ impl<'a> Walk<'a> {
         }
         self.outcome.lock().shortened.insert(partition.key, state);
         Ok(())
+    }
+
+    fn count_object(&self, entry: &ObjectEntry) {
+        let mut outcome = self.outcome.lock();
+        outcome.objects += 1;
+        outcome.bytes = outcome.bytes.saturating_add(entry.size);
     }
 
     fn add_missing(&self, key: TopicIdPartition, name: ObjectName) {

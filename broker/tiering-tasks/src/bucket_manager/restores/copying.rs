@@ -23,6 +23,7 @@ use crate::bucket_manager::requests::{Listing, alter_backup, execute};
 use crate::bucket_manager::snapshots::list_and_check;
 use crate::bucket_manager::{BucketManager, ManagerError, ManagerParts};
 use crate::chain::GIVEN_UP_TEXT;
+use crate::fallback::TRUSTED_TEXT;
 
 /// Copies the chosen backup into the cluster's own prefix, and commits the plan.
 pub(super) async fn copy_cluster(manager: &BucketManager) -> Result<(), ManagerError> {
@@ -164,7 +165,8 @@ async fn check_only_copies(parts: &ManagerParts, deleted: TopicId, id: TopicId) 
                 let Some(next) = old.next_page().await? else { break };
                 originals = next.into_iter().map(|listed| listed.key).collect();
             }
-            if originals.binary_search(&original).is_err() && listed.size != GIVEN_UP_TEXT.len() as u64 {
+            let is_text = [GIVEN_UP_TEXT, TRUSTED_TEXT].iter().any(|text| listed.size == text.len() as u64);
+            if originals.binary_search(&original).is_err() && !is_text {
                 return Err(ManagerError::Other(format!(
                     "the new topic id already has objects that the deleted topic lacks, such as {}; move them out of \
                      the bucket",
