@@ -348,6 +348,12 @@ happenings! {
         LateObjectKept,
         /// A restored partition was not read after the adoption, because the rules may give it another chain than the original's.
         AdoptionExcused,
+        /// A restored partition had to adopt a newer chain that has lost objects.
+        SubstituteAdopted,
+        /// A verification reported lost offsets, and the bucket had no readable copy of them.
+        ReportedLossChecked,
+        /// An object stayed lost at a disaster, so the restore had to copy its substitutes.
+        SubstituteRestored,
         /// A consumer with long pauses got remote records together with local ones.
         SlowConsumerAdvanced,
         /// A restored volume lacked records that it had left to the bucket before a switch off.

@@ -12,15 +12,15 @@ use odradek_model::{ClusterId, MonotonicTime, Timestamp};
 use odradek_objects::MemoryStore;
 use odradek_platform::clock::Clock;
 use odradek_platform::simulation::{self, BlockingWork, Simulator, Task, WorkKind};
-use odradek_tiering_tasks::backups::{Backups, RestoreChoice};
+use odradek_tiering_tasks::backups::{Backups, RestoreChoice, Verified};
 use tokio::sync::oneshot;
 
 use super::profile::WALL_MS;
 use super::scheduler::Scheduler;
 use crate::{Violation, ViolationKind};
 
-/// Checks that the newest backup of a cluster can be restored without a loss.
-pub(super) fn verify(bucket: &MemoryStore, cluster: ClusterId) -> Result<(), Violation> {
+/// Checks that the newest backup of a cluster can be restored. The caller judges the losses.
+pub(super) fn verify(bucket: &MemoryStore, cluster: ClusterId) -> Result<Verified, Violation> {
     let (copy, host) = (MemoryStore::new(0), Arc::new(CommandHost::default()));
     for (key, content) in bucket.objects() {
         copy.insert(&key, content);
@@ -38,7 +38,7 @@ pub(super) fn verify(bucket: &MemoryStore, cluster: ClusterId) -> Result<(), Vio
         host.0.close();
     });
     let reason = match outcome.try_recv() {
-        Ok(Ok(verified)) if verified.loss_count == 0 && verified.given_up == 0 => return Ok(()),
+        Ok(Ok(verified)) if verified.given_up == 0 => return Ok(verified),
         Ok(result) => format!("the verification ends with {result:?}"),
         Err(_) => "the verification waits, although its store has no faults".to_owned(),
     };

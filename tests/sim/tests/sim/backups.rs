@@ -13,7 +13,9 @@ use odradek_sim::ViolationKind::{
 };
 use odradek_sim::cluster::Planted::{Controller, Partition, Server, Tiering};
 use odradek_sim::cluster::TieredWorkload::{Records, Transactions};
-use odradek_sim::cluster::{BackupProfile, Emphasis, Planted, Profile, TieredProfile, TieredWorkload, run};
+use odradek_sim::cluster::{
+    BackupProfile, Emphasis, LocalRetention, Planted, Profile, TieredProfile, TieredWorkload, run,
+};
 use odradek_tiering::PlantedBug as TieringBug;
 
 use crate::histories::{Expected, check_all, check_long_run, find_planted_bugs_in, seeds_of};
@@ -44,6 +46,28 @@ fn histories_with_frequent_merges_restore_the_same() {
         Profile { tiered, faults_ms: 15_000, retention: false, ..usual }
     };
     check_all(("ODRADEK_MERGE_SEEDS", 3), profile_of, run, &[&[Happening::BackupMerged]]);
+}
+
+#[test]
+fn a_restore_keeps_the_substitutes_and_the_intact_neighbours_of_lost_objects() {
+    let profile_of = |seed: u64| {
+        let adjust = |tiered| TieredProfile {
+            starts_tiered: true,
+            loses_objects: true,
+            object_bytes: 1_500,
+            group_size: 3,
+            local_retention: LocalRetention::Bytes(6_000),
+            ..tiered
+        };
+        let usual = quiet(seed, if seed.is_multiple_of(2) { Records } else { Transactions }, adjust);
+        Profile {
+            backup: usual.backup.map(|backup| BackupProfile { cuts_transaction: false, ..backup }),
+            faults_ms: 8_000,
+            ..usual
+        }
+    };
+    let expected = [Happening::ReportedLossChecked, Happening::SubstituteRestored];
+    check_all(("ODRADEK_LOST_OBJECT_SEEDS", 4), profile_of, run, &[&expected]);
 }
 
 #[test]

@@ -67,6 +67,22 @@ fn a_cluster_on_restored_volumes_has_a_bucket_conflict_and_then_adopts_the_uploa
 }
 
 #[test]
+fn a_cluster_on_restored_volumes_adopts_the_substitutes_of_lost_objects() {
+    let profile_of = |seed| {
+        let usual = with_lost_objects(seed);
+        // Small groups are often lost with their lists, and the old volumes then have records that no substitute contains.
+        let adjust = |tiered| TieredProfile {
+            copies_volumes_after_ms: Some(1_500),
+            group_size: 2,
+            local_retention: LocalRetention::Bytes(6_000),
+            ..tiered
+        };
+        Profile { tiered: usual.tiered.map(adjust), faults_ms: 5_000, ..usual }
+    };
+    check_all(("ODRADEK_LOST_OBJECT_SEEDS", 3), profile_of, run, &[&[Happening::SubstituteAdopted]]);
+}
+
+#[test]
 fn histories_with_frequent_merges_keep_the_same_properties() {
     let profile_of = |seed| {
         let usual = Profile::of_tiered_seed(seed);

@@ -75,7 +75,7 @@ impl World {
             self.begin_partial_fault(fault);
             return;
         }
-        if self.profile.tiered.is_some_and(|tiered| tiered.loses_objects) {
+        if self.profile.tiered.is_some_and(|tiered| tiered.loses_objects) && !self.backup.has_had_disaster {
             self.lose_objects();
             if self.sim.random.per_mille(600) {
                 return;

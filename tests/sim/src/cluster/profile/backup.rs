@@ -56,7 +56,13 @@ impl Profile {
         let (cluster_restores, restores_topic) = endings[index % endings.len()];
         let restores_topic_after_ms = restores_topic.then(|| Random::new(seed ^ 0x70b1).pick(&[0, 300, 3_000]));
         let backup = profile.backup.map(|backup| BackupProfile { cluster_restores, restores_topic_after_ms, ..backup });
-        Self { backup, ..profile }
+        // Only tiered objects get substitutes, and the checks of lost objects expect a single generation.
+        let mut random = Random::new(seed ^ 0x1057);
+        let tiered = profile.tiered.map(|tiered| {
+            let is_always_tiered = tiered.starts_tiered && matches!(tiered.workload, Records | Transactions);
+            if is_always_tiered && random.per_mille(500) { tiered.with_lost_objects(&mut random) } else { tiered }
+        });
+        Self { tiered, backup, ..profile }
     }
 
     /// The profile of a seed with that workload and emphasis, and with one restore of the cluster.

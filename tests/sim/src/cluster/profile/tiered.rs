@@ -205,7 +205,7 @@ impl TieredProfile {
     }
 
     /// Replicas keep their copies for longer, or most losses would come after the local deletion.
-    fn with_lost_objects(self, random: &mut Random) -> Self {
+    pub(super) fn with_lost_objects(self, random: &mut Random) -> Self {
         use LocalRetention::{Bytes, Millis};
         let local_retention = random.pick(&[Bytes(6_000), Bytes(RETENTION_BYTES), Millis(2_000)]);
         let usual = Self { loses_objects: true, damages_objects: false, local_retention, ..self };
@@ -287,8 +287,8 @@ impl Profile {
         if tiered.is_some_and(|tiered| tiered.workload == Records && !tiered.diverges) && random.per_mille(400) {
             return profile.with_lasting_fault(random.pick(&PartialFault::ALL));
         }
-        // A restore of all volumes and a queue have their own endings, which expect a complete bucket.
-        let loses_objects = copies_volumes_after_ms.is_none() && profile.queue.is_none() && random.per_mille(350);
+        // A queue has its own ending, which expects a complete bucket.
+        let loses_objects = profile.queue.is_none() && random.per_mille(350);
         Self {
             tiered: tiered.map(|tiered| if loses_objects { tiered.with_lost_objects(&mut random) } else { tiered }),
             ..profile

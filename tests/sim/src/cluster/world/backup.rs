@@ -65,7 +65,7 @@ fn numbers(entries: impl IntoIterator<Item = Entry>) -> Numbers {
 }
 
 impl World {
-    pub(super) fn cluster_id(&self) -> ClusterId {
+    pub(in crate::cluster) fn cluster_id(&self) -> ClusterId {
         cluster_id_after(self.backup.destroyed_clusters)
     }
 

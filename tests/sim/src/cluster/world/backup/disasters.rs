@@ -72,7 +72,8 @@ impl World {
 
     fn verify_backup(&mut self) -> Result<(), Violation> {
         self.sim.tally.note(Happening::BackupVerified);
-        verify(&self.tiered.bucket, self.cluster_id())
+        let verified = verify(&self.tiered.bucket, self.cluster_id())?;
+        self.check_reported_losses(&verified)
     }
 
     /// Lets the clients work under faults, and stops them at the moment of the disaster.
@@ -106,6 +107,9 @@ impl World {
                 _ => {}
             }
             self.advance((disaster_at - self.sim.now).min(100))?;
+        }
+        if !self.backup.has_had_disaster {
+            self.put_back_unreplaced_objects()?;
         }
         self.backup.has_had_disaster = true;
         self.tiered.first_final_reader = Some(self.clients.len());

@@ -15,6 +15,7 @@ use odradek_model::{ADOPT_STALL_ID, BucketState, Offset, PARTITION_EPOCH_JUMP, T
 use odradek_partition::Isolation;
 use odradek_records::Batches;
 use odradek_tiering::keys::ParsedKey;
+use odradek_tiering::substitute::is_substitute;
 
 use super::ending::STEP_TIMEOUT_MS;
 use super::{WATCH_INTERVAL_MS, describe_replica};
@@ -34,7 +35,7 @@ use crate::network::Endpoint;
 use crate::{Happening, Violation, ViolationKind};
 
 /// Enough for a snapshot, the delay of deletions, and a round of the bucket manager.
-const DELETION_ROUND_MS: u64 = 3 * TieredProfile::DELETE_DELAY_MS;
+pub(super) const DELETION_ROUND_MS: u64 = 3 * TieredProfile::DELETE_DELAY_MS;
 /// The time after which a request is repeated. It is above the longest wait of a fetch in a broker.
 const RETRY_MS: u64 = 600;
 
@@ -99,6 +100,9 @@ impl World {
         if self.sim.violation.is_some() || !self.has_usable_copies() {
             return;
         }
+        if self.profile.tiered.is_some_and(|tiered| tiered.loses_objects) {
+            self.lose_objects_before_adoption();
+        }
         // The original uploads a snapshot whose name is certainly not in the copies.
         self.run_until(self.sim.now + DELETION_ROUND_MS);
         if self.sim.violation.is_none() {
@@ -142,7 +146,10 @@ impl World {
         });
         self.run_until(self.sim.now + DELETION_ROUND_MS);
         for (key, state) in self.tiered_states() {
-            if state.objects.is_some_and(|objects| self.was_live(key, objects.head.name.id)) {
+            // A substitute may belong to an object that the restored metadata lacks, so only the adoption makes it readable.
+            if state.objects.is_some_and(|objects| self.was_live(key, objects.head.name.id))
+                && !self.has_lost_objects(key)
+            {
                 self.read_original_records(key, state.tiered_end())?;
             }
         }
@@ -206,6 +213,7 @@ impl World {
                 let reason = format!("the fetch at {offset} gets {response:?}; the leader: {leader:?}");
                 return Err(self.with_partition(key, Violation::new(ViolationKind::UploadedRecordUnreadable, reason)));
             } else {
+                self.approve_unproven_objects();
                 self.run_until(self.sim.now + WATCH_INTERVAL_MS);
             }
         }
@@ -264,6 +272,8 @@ impl World {
             let is_same_chain = restored.objects.is_some_and(|objects| self.was_live(key, objects.head.name.id));
             if restored.phase == TieredPhase::Active && (is_newer || is_same_chain) && !has_other_chain {
                 self.sim.tally.add(Happening::ChainAdopted, is_newer.into());
+                let has_substitutes = is_newer && self.has_lost_objects(key);
+                self.sim.tally.add(Happening::SubstituteAdopted, has_substitutes.into());
                 promised.insert(key, original);
             } else {
                 self.sim.tally.note(Happening::AdoptionExcused);
@@ -367,12 +377,14 @@ impl World {
         else {
             return true;
         };
-        let ParsedKey::Object(key, name) = parse_full_key(full_key) else { return false };
+        let (ParsedKey::Object(key, name) | ParsedKey::Substitute(key, name)) = parse_full_key(full_key) else {
+            return false;
+        };
         let Some(state) = image.bucket_state(key) else {
             return self.was_live(key, name.id) && !image.is_deleted_tiered_topic(key.topic);
         };
         let has_expired = name.generation < state.generation || name.end <= state.log_start.0;
         // If the partition has another chain than the original's, the object may be a duplicate.
-        self.was_live(key, name.id) && !has_expired && promised.contains_key(&key)
+        (self.was_live(key, name.id) || is_substitute(&name)) && !has_expired && promised.contains_key(&key)
     }
 }

@@ -6,6 +6,8 @@
 //! restores the objects that substitutes do not replace completely, so that the usual checks apply. The others stay lost, and
 //! consumers have to read their substitutes.
 
+mod restores;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::path::Path;
