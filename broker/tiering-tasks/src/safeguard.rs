@@ -55,6 +55,8 @@ struct Lost {
 enum Obstacle {
     #[error("the log lacks these committed records, or the outcomes of their transactions")]
     NoRecords,
+    #[error("the log may be older than an adoption")]
+    BeforeAdoption,
     #[error(transparent)]
     Store(#[from] RemoteError),
     #[error(transparent)]
@@ -193,6 +195,13 @@ impl Safeguard {
             Err(Obstacle::NoRecords) if is_final => Ok(request.offsets.end),
             Err(Obstacle::Store(unavailable)) => Err(unavailable),
             Err(reason) => {
+                // Such a log never supplies a substitute, so whatever readers can use has to suffice.
+                if matches!(reason, Obstacle::BeforeAdoption)
+                    && let Some(entry) = Box::pin(fallback::find(bucket, key, state, offset)).await?
+                    && self.is_intact(request, &entry, offset).await?
+                {
+                    return Ok(entry.name.end);
+                }
                 tracing::info!(%error, %reason, "cannot upload the records of an unreadable object again; retrying");
                 Err(error)
             }
@@ -257,8 +266,9 @@ impl Safeguard {
             return Err(Obstacle::Unsafe("the cluster has a bucket conflict"));
         }
         let jumped_from = partition.leader_epoch.saturating_sub(PARTITION_EPOCH_JUMP);
-        if log.epochs.latest().is_some_and(|latest| latest <= jumped_from) {
-            return Err(Obstacle::Unsafe("the log may be older than an adoption"));
+        // An elected replica notes its new epoch before it has compared its log with the head, so only a record counts.
+        if log.epochs.epoch_at(log.end - 1).is_some_and(|last| last <= jumped_from) {
+            return Err(Obstacle::BeforeAdoption);
         }
         Ok(topic.name.to_string())
     }

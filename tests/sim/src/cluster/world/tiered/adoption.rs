@@ -361,6 +361,17 @@ impl World {
                 let reason = format!("the restored cluster overwrites {}", describe_key(full_key));
                 self.sim.violate(ViolationKind::InvalidObject, reason);
             }
+            ProcessObservation::Store(StoreEvent::PutSent(full_key, _)) => {
+                // The log of such a leader may have other records than the adopted chain, in the same leader epochs.
+                if let ParsedKey::Substitute(key, _) = parse_full_key(full_key)
+                    && let Some(facts) = self.leader_id(key).and_then(|id| self.tiered_facts(id, key))
+                    && facts.needs_head
+                    && facts.state.objects.is_some_and(|objects| objects.is_adopted)
+                {
+                    let reason = format!("a log from before the adoption supplies {}", describe_key(full_key));
+                    self.sim.violate(ViolationKind::InvalidObject, reason);
+                }
+            }
             ProcessObservation::Store(StoreEvent::DeleteSent(full_keys)) => {
                 if let Some(full_key) = full_keys.iter().find(|full_key| self.must_keep_object(full_key)) {
                     let reason = format!("the restored cluster deletes {}", describe_key(full_key));
