@@ -207,6 +207,18 @@ fn description(topic: &DescribedTopic) -> String {
         ]
     });
     let mut text = output::table(["PARTITION", "LEADER", "REPLICAS", "IN-SYNC", "START", "END"], rows);
+    if topic.partitions.iter().any(|row| row.local_start_offset.is_some()) {
+        let rows = topic.partitions.iter().map(|row| {
+            let only_remote = row.start_offset.zip(row.local_start_offset).filter(|(start, local)| start < local);
+            [
+                row.partition.to_string(),
+                or_dash(row.local_start_offset),
+                or_dash(row.tiered_end_offset),
+                or_dash(only_remote.map(|(start, local)| format!("{start}-{}", local - 1))),
+            ]
+        });
+        let _ = write!(text, "\n{}", output::table(["PARTITION", "LOCAL-START", "TIERED-END", "NOT-ON-LEADER"], rows));
+    }
     match &topic.settings {
         None => {
             text.push_str(

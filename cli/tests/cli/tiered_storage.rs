@@ -53,7 +53,9 @@ fn the_default_store_moves_with_the_data_directory_and_its_sizes_are_shown() {
     let [first, moved] = ["first", "moved"].map(|name| folder.path().join(name).display().to_string());
     let dev = start(&["--data-dir", &first]);
     assert_eq!(dev.ready["tieredStorage"], format!("file://{first}/bucket"));
-    assert_has(&dev.ok(&["tiered-storage", "status"]), "Found no tiered topic");
+    for text in ["Found no tiered topic", "Backup: off, so only tiered topics are in the bucket"] {
+        assert_has(&dev.ok(&["tiered-storage", "status"]), text);
+    }
     create_topic(&dev);
     dev.ok_with(&["produce", "orders"], b"a\nb\n");
     wait_until_only_remote(&dev);
@@ -68,6 +70,8 @@ fn the_default_store_moves_with_the_data_directory_and_its_sizes_are_shown() {
     let dev = start(&["--data-dir", &moved]);
     assert_eq!(dev.ok(&["consume", "orders", "--exit-at-end", "--from=1h"]), "a\nb\n");
     assert_has(&dev.ok(&["topic", "sizes", "orders"]), "NOT-UPLOADED");
+    let offsets = "PARTITION  LOCAL-START  TIERED-END  NOT-ON-LEADER\n0          2            2           0-1\n";
+    assert_has(&dev.ok(&["topic", "describe", "orders"]), offsets);
     assert_has(&Console::of(&dev).get("/topics", NOTHING).body, " B remote");
     assert_has(&Console::of(&dev).get("/topics/orders/partitions", NOTHING).body, "Not uploaded");
     assert_eq!(dev.json(&["tiered-storage", "adopt"]), json!({"approved": false, "conflict": null}));
@@ -76,6 +80,13 @@ fn the_default_store_moves_with_the_data_directory_and_its_sizes_are_shown() {
             dev.refusal(&["topic", "alter", "orders", switch_off, "--set=remote.log.delete.on.disable=true"]);
         assert_has(&question, "only in the bucket");
     }
+
+    // The guide's second command puts the guard back.
+    let switch_off = ["topic", "alter", "orders", "--yes", "--set=remote.storage.enable=false"];
+    dev.ok(&[&switch_off[..], &["--set=remote.log.delete.on.disable=true"]].concat());
+    dev.ok(&["topic", "alter", "orders", "--unset=remote.log.delete.on.disable"]);
+    dev.ok(&["topic", "alter", "orders", TIERED]);
+    assert_has(&dev.error(&switch_off), "without deleting remote data");
 }
 
 #[test]

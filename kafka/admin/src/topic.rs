@@ -66,12 +66,18 @@ pub struct DescribedPartition {
     pub in_sync: Vec<i32>,
     /// Broker id; null without a leader.
     pub leader: Option<i32>,
+    /// Offset of the first record on the leader's volume; only for a tiered topic.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub local_start_offset: Option<Offset>,
     /// Index of the partition.
     pub partition: i32,
     /// Broker ids of all replicas, the preferred leader first.
     pub replicas: Vec<i32>,
     /// Offset of the first record; null if a partition of the topic has no leader.
     pub start_offset: Option<Offset>,
+    /// Offset behind the last record in the bucket; only for a tiered partition that has records there.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub tiered_end_offset: Option<Offset>,
 }
 
 /// Describes a topic.
@@ -89,7 +95,7 @@ pub async fn describe(client: &mut Client, topic: &TopicName) -> Result<Describe
     } else {
         Default::default()
     };
-    let settings = match topic_settings(client, topic).await {
+    let settings: Option<BTreeMap<String, String>> = match topic_settings(client, topic).await {
         Ok(settings) => {
             let own = settings.into_iter().filter(|setting| setting.source == SettingSource::Topic);
             Some(own.map(|setting| (setting.name, setting.value.unwrap_or_default())).collect())
@@ -97,7 +103,16 @@ pub async fn describe(client: &mut Client, topic: &TopicName) -> Result<Describe
         Err(error) if error.is_denied() => None,
         Err(error) => return Err(error),
     };
+    let tiering = settings.as_ref().and_then(|settings| settings.get("remote.storage.enable"));
+    let (local_starts, tiered_ends) = if has_leaders && tiering.is_some_and(|value| value.eq_ignore_ascii_case("true"))
+    {
+        (if_supported(client.local_starts(&names).await)?, if_supported(client.tiered_ends(&names).await)?)
+    } else {
+        Default::default()
+    };
     let partitions = found.partitions.into_iter().map(|partition| DescribedPartition {
+        local_start_offset: local_starts.get(&name(partition.partition_index)).copied(),
+        tiered_end_offset: tiered_ends.get(&name(partition.partition_index)).copied(),
         partition: partition.partition_index,
         leader: (partition.leader_id >= 0).then_some(partition.leader_id),
         start_offset: starts.get(&name(partition.partition_index)).copied(),
@@ -112,6 +127,14 @@ pub async fn describe(client: &mut Client, topic: &TopicName) -> Result<Describe
         partitions: partitions.collect(),
         settings,
     })
+}
+
+/// Kafka has had tiered topics for longer than it reports their offsets.
+fn if_supported<T: Default>(result: Result<T, odradek_client::Error>) -> Result<T, Error> {
+    match result.map_err(Error::from) {
+        Err(error) if error.code() == Some(ErrorCode::UnsupportedVersion) => Ok(T::default()),
+        result => result,
+    }
 }
 
 /// A topic to create.

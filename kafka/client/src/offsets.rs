@@ -7,7 +7,8 @@ use std::time::Duration;
 use odradek_model::{Offset, Timestamp, TopicName, TopicPartition};
 use odradek_wire::ErrorCode;
 use odradek_wire::messages::{
-    EARLIEST_TIMESTAMP, LATEST_TIMESTAMP, ListOffsetsPartition, ListOffsetsRequest, ListOffsetsTopic,
+    EARLIEST_LOCAL_TIMESTAMP, EARLIEST_TIMESTAMP, LATEST_TIERED_TIMESTAMP, LATEST_TIMESTAMP, ListOffsetsPartition,
+    ListOffsetsRequest, ListOffsetsTopic,
 };
 
 use crate::cluster::Client;
@@ -123,6 +124,31 @@ impl Client {
             (partition, offset)
         };
         Ok(ends.into_iter().map(clamp).collect())
+    }
+
+    /// The first offset on each leader's volume. Earlier records of a tiered topic are read from the bucket (KIP-405).
+    ///
+    /// # Errors
+    /// Fails like [`Self::offsets`], and if the brokers are too old for tiered storage.
+    pub async fn local_starts(
+        &mut self,
+        partitions: &BTreeSet<TopicPartition>,
+    ) -> Result<BTreeMap<TopicPartition, Offset>, Error> {
+        self.list_offsets(partitions.iter().map(|partition| (partition.clone(), EARLIEST_LOCAL_TIMESTAMP)).collect())
+            .await
+    }
+
+    /// The offset behind the last record in the bucket, for each partition that has records there (KIP-1005).
+    ///
+    /// # Errors
+    /// Fails like [`Self::offsets`], and if the brokers are too old to report this offset.
+    pub async fn tiered_ends(
+        &mut self,
+        partitions: &BTreeSet<TopicPartition>,
+    ) -> Result<BTreeMap<TopicPartition, Offset>, Error> {
+        let questions = partitions.iter().map(|partition| (partition.clone(), LATEST_TIERED_TIMESTAMP)).collect();
+        let uploaded = self.list_offsets(questions).await?.into_iter().filter(|(_, last)| *last >= 0);
+        Ok(uploaded.map(|(partition, last)| (partition, last.saturating_add(1))).collect())
     }
 
     /// Offsets by timestamp, from the leaders. -1 if no record has the timestamp or a later one.
