@@ -183,6 +183,10 @@ check-kafka-suite: setup-base ## Apache Kafka's own integration tests against `o
 	$(if $(ODRADEK_BIN)$(filter --help --kafka --list --report,$(ARGS)),,$(BUILD) build_programs odradek)
 	$(BUILD) use_programs debug && tests/kafka-suite/run $(ARGS)
 
+.PHONY: check-tiered
+check-tiered: setup-test-all ## The short tests with real clients, on topics that are tiered and keep no uploaded record; ARGS=name. For Kafka's tests: check-kafka-suite ARGS=--tiered.
+	tools/checks/run tiered $(ARGS)
+
 .PHONY: check-registry
 check-registry: setup-registry ## The schema registry: six clients, 20,000 pairs of schemas against Confluent's classes, killed instances; ARGS=name.
 	tools/checks/run registry $(ARGS)

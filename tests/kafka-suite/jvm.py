@@ -63,6 +63,7 @@ class Worker:
         properties = {
             "suite.program": options.program,
             "suite.port": options.port + slot * PORTS_PER_WORKER,
+            "suite.tiered": options.tiered,
             "suite.level": options.log_level,
             "suite.clientLevel": options.client_log_level,
             "java.io.tmpdir": self.directory,

@@ -173,6 +173,7 @@ fn new_broker(
         fetch_limits: FetchLimits::new(process.memory.waiting_fetches, process.open_files.responses),
         coordinator_memory: process.memory.coordinators,
         fetcher_budget: process.fetcher_budget(),
+        tiers_new_topics: process.config.tiers_new_topics,
         folder: Arc::new(folder),
         runtime: process.runtime.clone(),
         health: Arc::clone(&process.health),

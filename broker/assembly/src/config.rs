@@ -163,6 +163,8 @@ pub struct Config {
     pub log: LogConfig,
     /// Kafka's broker settings.
     pub settings: BrokerSettings,
+    /// Whether each new topic is tiered if it can be. Only `make check-tiered` uses this, so it is not in the file.
+    pub tiers_new_topics: bool,
     /// The version of the program, for administrators. Not in the file.
     pub version: &'static str,
 }
@@ -404,6 +406,7 @@ impl Config {
             boot_id_file: file.boot_id_file.unwrap_or_else(|| KERNEL_BOOT_ID.into()),
             log: file.log,
             settings: BrokerSettings::parse(given)?,
+            tiers_new_topics: false,
             version: "",
         };
         config.with_tiering_setting()

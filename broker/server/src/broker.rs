@@ -125,6 +125,8 @@ pub struct BrokerParts {
     pub loggers: Arc<Loggers>,
     /// The object store for tiered storage, if the broker has one.
     pub tiering: Option<TieringOptions>,
+    /// Whether each new topic is tiered if it can be, so that the tests of ordinary topics can check tiered storage.
+    pub tiers_new_topics: bool,
 }
 
 impl BrokerParts {
@@ -183,7 +185,7 @@ impl Broker {
         });
         let reader = TieredReader::new(tiering.as_deref());
         let clients = Clients::new(&cluster.id, &settings, &clock, &metrics);
-        let topic_creator = Arc::new(TopicCreator::new(&cluster, &settings, &random));
+        let topic_creator = Arc::new(TopicCreator::new(&cluster, &settings, &random, parts.tiers_new_topics));
         let groups = Groups::new(&settings, coordinator_memory, Arc::clone(&clock), runtime.clone());
         let lag = Arc::new(ConsumerLag::new(&replicas, &groups.coordinators, &peers, reader.clone()));
         let transactions = Arc::new(Transactions::new(TransactionsParts {

@@ -8,7 +8,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use odradek_metadata::{BrokerSettings, CreateTopics, NewTopic};
-use odradek_model::{Account, Allowances, CoordinatorKind, MANAGED_TOPICS, TopicId};
+use odradek_model::{
+    Account, Allowances, CoordinatorKind, MANAGED_TOPICS, TopicDefaults, TopicId, TopicName, TopicOverrides,
+    TopicSettings,
+};
 use odradek_net::ConnectionContext;
 use odradek_net::log_rate_limiter::LogRateLimiter;
 use odradek_peers::PRIVATE_LISTENER;
@@ -39,17 +42,35 @@ pub(crate) struct TopicCreator {
     cluster: Arc<Cluster>,
     settings: Arc<BrokerSettings>,
     random: Arc<dyn Random>,
+    tiers_new_topics: bool,
 }
 
 impl TopicCreator {
-    pub(crate) fn new(cluster: &Arc<Cluster>, settings: &Arc<BrokerSettings>, random: &Arc<dyn Random>) -> Self {
+    pub(crate) fn new(
+        cluster: &Arc<Cluster>,
+        settings: &Arc<BrokerSettings>,
+        random: &Arc<dyn Random>,
+        tiers_new_topics: bool,
+    ) -> Self {
         Self {
             auto_creations: Mutex::new((HashSet::new(), Allowances::new(MAX_AUTO_CREATIONS))),
             internal_topic_failures: LogRateLimiter::default(),
             cluster: Arc::clone(cluster),
             settings: Arc::clone(settings),
             random: Arc::clone(random),
+            tiers_new_topics,
         }
+    }
+
+    /// The command that creates these topics.
+    pub(crate) fn command(&self, mut topics: Vec<NewTopic>, validate_only: bool) -> CreateTopics {
+        if self.tiers_new_topics {
+            let defaults = self.cluster.metadata.image().topic_defaults(&self.settings.topic_defaults, None);
+            for topic in &mut topics {
+                tier_if_possible(topic, &defaults);
+            }
+        }
+        CreateTopics { topics, validate_only, placement_seed: self.random.number() }
     }
 
     /// A random topic id, which is none of the ids that Kafka reserves.
@@ -130,7 +151,7 @@ async fn create_topic(
         assignments: Vec::new(),
         settings,
     };
-    let command = CreateTopics { topics: vec![topic], validate_only: false, placement_seed: creator.random.number() };
+    let command = creator.command(vec![topic], false);
     match creator.cluster.execute_creation(client.map(ConnectionContext::flow), command, i32::MAX).await {
         Ok(outcomes) => {
             for (name, outcome) in outcomes {
@@ -198,5 +219,20 @@ async fn request_topic(
             Err(format!("{code}: {}", topic.error_message.as_deref().unwrap_or_default()))
         }
         None => Err("the response has no topic".to_owned()),
+    }
+}
+
+/// Makes a topic tiered, and lets its records leave the volumes once they are uploaded. A topic stays as it is if it is internal, has
+/// such settings of its own, or would become invalid, for example because it is compacted.
+fn tier_if_possible(topic: &mut NewTopic, defaults: &TopicDefaults) {
+    let added = [("remote.storage.enable", "true"), ("local.retention.ms", "0")];
+    let added = added.map(|(name, value)| (name.to_owned(), value.to_owned()));
+    let given = topic.settings.iter().filter_map(|(name, value)| Some((name.clone(), value.clone()?)));
+    let all: TopicOverrides = given.chain(added.clone()).collect();
+    if TopicName::new(&topic.name).is_ok_and(|name| !name.is_internal())
+        && !topic.settings.iter().any(|(name, _)| name.starts_with("remote.") || name.starts_with("local."))
+        && TopicSettings::validate(&all, defaults).is_ok()
+    {
+        topic.settings.extend(added.map(|(name, value)| (name, Some(value))));
     }
 }

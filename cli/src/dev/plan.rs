@@ -290,6 +290,7 @@ impl<'a> SharedConfig<'a> {
             settings,
             tiered_storage: self.store.map(|store| TieredStorage::Configured(store.config())),
             restore_from: self.options.restore.source(self.brokers.len().max(1))?,
+            tiers_new_topics: self.store.is_some() && self.options.tiered_storage.tier_new_topics,
             version: env!("CARGO_PKG_VERSION"),
         };
         Ok(BrokerPlan { config, advertised, ports: Vec::new() })

@@ -56,6 +56,9 @@ pub(super) struct TieredStorageOptions {
     /// Also back up the topics that are not tiered to the bucket, so that --restore-from brings back the whole cluster.
     #[arg(long)]
     pub(super) all_topics: bool,
+    /// Tier each new topic that can be tiered, without a local retention. This is for `make check-tiered`.
+    #[arg(long, hide = true)]
+    pub(super) tier_new_topics: bool,
 }
 
 /// The object store that all brokers share.

@@ -2,7 +2,7 @@
 //! A single broker as a process: `odradek dev`, or Apache Kafka as one combined node. It can be killed, stopped
 //! and started again with the same port and data.
 
-use crate::dev::DevBuilder;
+use crate::dev::{DevBuilder, tiers_new_topics};
 use crate::jars::apache_kafka_classpath;
 use crate::ports;
 use crate::process::{Process, ProcessUsage, launched_by, read_log};
@@ -286,7 +286,20 @@ impl Broker {
         self.process.as_ref().context("the broker does not run")?.usage()
     }
 
+    /// Shows whether a test has really used tiered storage. Records that are read at once are usually still local.
+    /// The metric of all bytes from the store would prove nothing, since it includes the checks before local deletions.
+    #[expect(clippy::print_stdout, reason = "`make check-due` looks for this line")]
+    fn print_remote_reads(&self) {
+        if tiers_new_topics()
+            && self.process.is_some()
+            && let Ok(bytes) = self.metric(r#"odradek_tiered_memory_bytes{use="reads"}"#)
+        {
+            println!("the broker has cached {bytes} bytes from the bucket for its clients");
+        }
+    }
+
     fn take_process(&mut self) -> Result<Process> {
+        self.print_remote_reads();
         self.process.take().context("the broker does not run")
     }
 
@@ -312,6 +325,7 @@ impl Broker {
 
 impl Drop for Broker {
     fn drop(&mut self) {
+        self.print_remote_reads();
         // If the broker exited by itself, its log explains the errors of its clients.
         self.folder.shows_logs |= self.process.as_mut().is_some_and(|process| process.check_running().is_err());
     }

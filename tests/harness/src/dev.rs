@@ -24,6 +24,11 @@ const COMMAND_TIMEOUT: Duration = Duration::from_secs(90);
 /// Timeout from SIGTERM to the exit.
 const STOP_TIMEOUT: Duration = Duration::from_mins(1);
 
+/// Whether `ODRADEK_CHECK_TIERED` is set, with which `make check-tiered` runs the tests of ordinary topics on tiered ones.
+pub(crate) fn tiers_new_topics() -> bool {
+    std::env::var_os("ODRADEK_CHECK_TIERED").is_some()
+}
+
 /// The command line of `odradek dev`. By default the brokers listen on ports that the kernel selects.
 #[derive(Clone, Debug, Default)]
 pub struct DevBuilder {
@@ -80,6 +85,7 @@ impl DevBuilder {
         let program = self.program.map_or_else(binary::odradek, Ok)?;
         let mut command = launched_by(&self.launcher, Command::new(program));
         command.args(["dev", "--output", "json", "--listen", self.listen.as_deref().unwrap_or("127.0.0.1:0")]);
+        command.args(tiers_new_topics().then_some("--tier-new-topics"));
         command.args(self.arguments).envs(self.environment);
         Ok(command)
     }

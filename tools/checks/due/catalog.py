@@ -213,6 +213,9 @@ WITH_CLIENTS = [
           setup="make setup-registry", build=debug_build("clients")),
     Check("check-ecosystem", f"make check-ecosystem ARGS='ecosystem:: {skip('ecosystem::migration')}'", 12, days=14,
           setup="make setup-ecosystem", build=debug_build("clients")),
+    # A run in which no client has read from the bucket has checked nothing.
+    Check("check-tiered", "make check-tiered", 20, days=14, **ALL_TOOLS, build=debug_build("clients"),
+          evidence=r"the broker has cached [1-9][0-9]* bytes from the bucket"),
     Check("check-migration", "make check-migration", 10, days=14, **CLIENTS),
     *target("check-console", {
         "pages": part(
@@ -239,6 +242,16 @@ KAFKA_SUITE = target("check-kafka-suite", {
     "streams-a-to-j": kafka_suite("streams", 15, "A-J"),
     "streams-k-to-q": kafka_suite("streams", 15, "K-Q"),
     "streams-r-to-z": kafka_suite("streams", 15, "R-Z"),
+    # The areas that write and read records, with each topic tiered that can be.
+    "tiered-producers": kafka_suite("producers --area transactions --area brokers --tiered", 15),
+    "tiered-consumers": kafka_suite("consumers --tiered", 15),
+    "tiered-share": kafka_suite("share --tiered", 10),
+    "tiered-admin": kafka_suite("admin --area tools --tiered", 16),
+    "tiered-connect": kafka_suite("connect --tiered", 20),
+    "tiered-mirror": kafka_suite("mirror --tiered", 20),
+    "tiered-streams-a-to-j": kafka_suite("streams --tiered", 15, "A-J"),
+    "tiered-streams-k-to-q": kafka_suite("streams --tiered", 15, "K-Q"),
+    "tiered-streams-r-to-z": kafka_suite("streams --tiered", 15, "R-Z"),
 }, setup="tools/setup/install base kafka-suite", build="build_programs odradek", days=30,
     evidence=r"^\S+: [1-9][0-9]* passed", failure=r"^(new failure: |FAIL$)")
 

@@ -52,6 +52,7 @@ pub(crate) fn config(folder: &Path, given: &[(&str, &str)]) -> Config {
         boot_id_file: KERNEL_BOOT_ID.into(),
         log: LogConfig::default(),
         settings: settings(all).unwrap(),
+        tiers_new_topics: false,
         version: "1.2.3",
     }
 }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use odradek_metadata::setting_values::BrokerLayers;
-use odradek_metadata::{CreateTopicError, CreateTopics, CreatedTopic, NewTopic};
+use odradek_metadata::{CreateTopicError, CreatedTopic, NewTopic};
 use odradek_model::TopicSettings;
 use odradek_security::acl::{CLUSTER_NAME, Operation, ResourceType};
 use odradek_wire::messages::{
@@ -68,11 +68,7 @@ pub(crate) fn handle(
             .map(|c| (c.name.to_string(), c.value.as_ref().map(ToString::to_string)))
             .collect(),
     });
-    let command = CreateTopics {
-        topics: topics.collect(),
-        validate_only: request.validate_only,
-        placement_seed: broker.platform.random.number(),
-    };
+    let command = broker.topic_creator.command(topics.collect(), request.validate_only);
     let (broker, throttle) = (Arc::clone(broker), Arc::clone(&context.connection.throttle));
     let client = Some(context.client());
     HandlerOutcome::PendingOutcome(Box::pin(async move {

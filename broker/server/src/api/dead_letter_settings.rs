@@ -4,8 +4,8 @@
 //! The brokers copy records on behalf of the client that changes the setting, so that client must be allowed to copy
 //! the records itself. For topics that the group reads only later, `queues::letter_author` checks this before each write.
 use odradek_metadata::{
-    ACCEPTS_DEAD_LETTERS, AlterSettings, CreateTopicError, CreateTopics, DEAD_LETTER_AUTHORS, NewTopic,
-    ResourceChanges, SettingOperation, SettingsResource, creates_dead_letter_topic,
+    ACCEPTS_DEAD_LETTERS, AlterSettings, CreateTopicError, DEAD_LETTER_AUTHORS, NewTopic, ResourceChanges,
+    SettingOperation, SettingsResource, creates_dead_letter_topic,
 };
 use odradek_model::{DEAD_LETTER_TOPIC, TopicId};
 use odradek_net::Flow;
@@ -150,8 +150,7 @@ impl Administrator {
                 ("cleanup.policy".to_owned(), Some("delete".to_owned())),
             ],
         };
-        let command =
-            CreateTopics { topics: vec![topic], validate_only, placement_seed: broker.platform.random.number() };
+        let command = broker.topic_creator.command(vec![topic], validate_only);
         match broker.cluster.execute_creation(Some(self.client.clone()), command, i32::MAX).await.as_deref() {
             Err(error) => refuse(controller_code(error), &error.to_string()),
             Ok([(_, Err(error))]) if !matches!(error, CreateTopicError::AlreadyExists { .. }) => {

@@ -227,6 +227,7 @@ pub(crate) fn broker_parts(
         fetch_limits: FetchLimits::new(64 << 20, 128),
         coordinator_memory: usize::MAX,
         fetcher_budget: 1,
+        tiers_new_topics: false,
         folder,
         runtime: runtime.clone(),
         health: Arc::default(),

@@ -138,6 +138,7 @@ fn config(folder: &Path) -> Config {
         boot_id_file: KERNEL_BOOT_ID.into(),
         log: LogConfig::default(),
         settings: settings(given).expect("valid settings"),
+        tiers_new_topics: false,
         version: env!("CARGO_PKG_VERSION"),
     }
 }

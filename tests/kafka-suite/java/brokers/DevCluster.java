@@ -99,6 +99,7 @@ public final class DevCluster implements AutoCloseable {
             "--no-console", "--no-registry", "--no-rest-proxy", "--data-dir", directory + "/data", "--control", directory + "/control",
             "--log-level", System.getProperty("suite.level")));
         command.addAll(security.options());
+        if (Boolean.getBoolean("suite.tiered")) command.add("--tier-new-topics");
         if (!racks.isEmpty()) command.addAll(List.of("--racks", String.join(",", racks)));
         if (isRelayed) command.addAll(List.of("--extra-listener", "127.0.0.2:" + (port + 2 * size)));
         List<String> pairs = settings.keySet().stream().filter(name -> !Settings.isLayout(name)).map(this::pair).toList();

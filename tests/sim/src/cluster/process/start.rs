@@ -94,12 +94,7 @@ fn node_settings(profile: &Profile, begins_with_restore: bool) -> NodeSettings {
     }
 }
 
-fn new_broker(
-    host: &Arc<Host>,
-    identity: &Identity,
-    controller: ControllerHandle,
-    folder: ReplicaFolder,
-) -> Arc<Broker> {
+fn new_broker(host: &Arc<Host>, identity: &Identity, handle: ControllerHandle, folder: ReplicaFolder) -> Arc<Broker> {
     let id = identity.id;
     let peers = Peers::without_others(identity.cluster_id.clone(), id, Arc::clone(host) as _, Handle::current());
     peers.set_transport(Arc::clone(host) as _);
@@ -111,13 +106,14 @@ fn new_broker(
         clock: Arc::clone(host) as _,
         random: Arc::clone(host) as _,
         metrics: Arc::new(Metrics::new(std::iter::empty())),
-        controller,
+        controller: handle,
         peers,
         reads: Budget::new(MEMORY_BYTES),
         fetch_limits: FetchLimits::new(MEMORY_BYTES, 0),
         coordinator_memory: MEMORY_BYTES,
         // Several lanes to each leader, whose number changes while brokers register.
         fetcher_budget: if host.profile.emphasis == Emphasis::Churn { 8 } else { 1 },
+        tiers_new_topics: false,
         folder: Arc::new(folder),
         runtime: Handle::current(),
         health: Arc::default(),
