@@ -106,8 +106,8 @@ pub struct ReplicaFolder {
     set_aside: Mutex<Arc<[SetAsideDirectory]>>,
     /// See [`Self::take_moved`].
     moved: Mutex<Vec<(String, Option<LeaderEpoch>)>>,
-    /// The names of the moved directories that hold no last copy of uploaded records, until they are deleted.
-    secured: Mutex<BTreeSet<String>>,
+    /// For each moved or replaced directory that was checked, whether the bucket contains its uploaded records.
+    secured: Mutex<BTreeMap<String, bool>>,
     planted: Planted,
 }
 

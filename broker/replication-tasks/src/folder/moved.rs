@@ -113,20 +113,17 @@ impl ReplicaFolder {
         std::mem::take(&mut self.moved.lock())
     }
 
-    /// The number of moved directories that may hold the last copy of uploaded records. Does no I/O.
+    /// The number of moved or replaced directories that may hold the last copy of uploaded records. Does no I/O.
     pub fn unsecured_count(&self) -> usize {
         let (all, secured) = (self.set_aside(), self.secured.lock());
-        all.iter().filter(|one| one.name.ends_with(MOVED_SUFFIX) && !secured.contains(&one.name)).count()
+        let unchecked = all.iter().filter(|one| one.name.ends_with(MOVED_SUFFIX) && !secured.contains_key(&one.name));
+        let is_present = |name: &str| !name.ends_with(MOVED_SUFFIX) || all.iter().any(|one| one.name == name);
+        unchecked.count() + secured.iter().filter(|(name, is_secured)| !**is_secured && is_present(name)).count()
     }
 
     /// Notes whether the bucket was found to contain all uploaded records of a moved directory.
     pub(crate) fn note_secured(&self, name: &str, is_secured: bool) {
-        let mut secured = self.secured.lock();
-        if is_secured {
-            secured.insert(name.to_owned());
-        } else {
-            secured.remove(name);
-        }
+        self.secured.lock().insert(name.to_owned(), is_secured);
     }
 
     /// Reads the end of a directory from [`Self::take_moved`]. `None` if it has no topic id.
