@@ -5,7 +5,7 @@
 //! If several replicas are damaged in different places, these files may contain the only intact copy of a batch.
 
 use crate::damage::{ChecksumMatch, MAGIC, MAGIC_AT, MAX_BATCH_BYTES, find_batch_end, has_all_records};
-use crate::epochs::LeaderEpochCache;
+use crate::epochs::{LeaderEpochCache, LeaderEpochs};
 use crate::error::{AppendError, LogError};
 use crate::file_names::CUT_SUFFIX;
 use crate::log::Log;
@@ -28,6 +28,8 @@ struct CutFile {
     first_offset: Offset,
     path: PathBuf,
     size: u64,
+    /// The leader epochs that the log had before the cut; empty if they are unknown.
+    epochs: LeaderEpochs,
 }
 
 impl LogReader {
@@ -99,10 +101,16 @@ impl LogReader {
     /// The cut files in the order of their offsets.
     fn list_cut_files(&self) -> Result<Vec<CutFile>, DiskError> {
         let (dir, mut files) = (&self.shared.directory.path, Vec::new());
+        let epochs = LeaderEpochCache::load_cut(self.shared.disk(), dir)?;
         for entry in self.shared.disk().list(dir)? {
             let first_offset = entry.name.strip_suffix(CUT_SUFFIX).and_then(|name| name.parse::<Offset>().ok());
             if let Some(first_offset) = first_offset {
-                files.push(CutFile { first_offset, path: dir.join(&entry.name), size: entry.len });
+                files.push(CutFile {
+                    first_offset,
+                    path: dir.join(&entry.name),
+                    size: entry.len,
+                    epochs: epochs.clone(),
+                });
             }
         }
         files.sort_by_key(|file| file.first_offset);
@@ -138,11 +146,13 @@ impl CutFile {
         let earlier = (self.first_offset, Offset::MIN)..=(self.first_offset, from);
         let entry = shared.cut_index.lock().range(earlier).next_back().map(|(key, position)| (*position, key.1));
         let (mut position, mut expected) = entry.unwrap_or((0, self.first_offset));
-        let mut indexed = position;
+        let (mut indexed, mut previous_epoch) = (position, None);
         while position < self.size {
             let batch = match placed_header(&mut scanner, position, expected)? {
-                Some(header) => unless_damaged(scanner.batch(&header))?,
-                None => None,
+                Some(header) if self.has_true_epoch(&mut scanner, position, &header, previous_epoch)? => {
+                    unless_damaged(scanner.batch(&header))?
+                }
+                _ => None,
             };
             if let Some(batch) = batch.filter(|batch| batch.verify().is_ok() && has_all_records(batch)) {
                 if position - indexed >= INDEX_INTERVAL_BYTES {
@@ -152,6 +162,7 @@ impl CutFile {
                 if !visit(position, &batch) {
                     break;
                 }
+                previous_epoch = Some(batch.header.partition_leader_epoch);
                 (position, expected) = (position + batch.bytes.len() as u64, batch.header.next_offset());
             } else {
                 let Some((end, offsets)) = measure_damaged_batch(&*file, position, self.size)? else { break };
@@ -159,6 +170,28 @@ impl CutFile {
             }
         }
         Ok(())
+    }
+
+    /// Whether the log's former epochs confirm the leader epoch of the batch at `position`, which no checksum covers. An epoch that is
+    /// too high would let a short log win an election. After a loss of power their file may be outdated, so a neighbour with the
+    /// same epoch confirms it too. Leaves the scanner at `position`.
+    fn has_true_epoch(
+        &self,
+        scanner: &mut BatchScanner<'_>,
+        position: u64,
+        header: &BatchHeader,
+        previous_epoch: Option<LeaderEpoch>,
+    ) -> Result<bool, DiskError> {
+        let epoch = header.partition_leader_epoch;
+        if previous_epoch == Some(epoch)
+            || self.epochs.epoch_at(header.last_offset()).is_none_or(|former| former == epoch)
+        {
+            return Ok(true);
+        }
+        scanner.skip(header);
+        let successor = unless_damaged(scanner.peek())?.flatten();
+        scanner.seek(position);
+        Ok(successor.is_some_and(|next| next.partition_leader_epoch == epoch))
     }
 }
 

@@ -203,7 +203,7 @@ impl LogLoader<'_> {
             report.damage = is_missing.then(|| format!("the log is missing, from {:020}.log on", self.log_start));
             self.update_damage_marker(&files, &mut report)?;
             if report.damage.is_some() {
-                self.keep_cut_epochs(&files, self.log_start)?;
+                self.keep_cut_epochs(&files, self.log_start, false)?;
             }
             return Ok(Attempt::Loaded(Box::new(self.create_empty_log(files, report)?)));
         }
@@ -256,7 +256,7 @@ impl LogLoader<'_> {
         // Write the marker before truncating: the remaining log may look intact.
         self.update_damage_marker(&files, &mut report)?;
         if report.damage.is_some() {
-            self.keep_cut_epochs(&files, valid.active.end_offset)?;
+            self.keep_cut_epochs(&files, valid.active.end_offset, report.truncation.is_some())?;
         }
         self.truncate_tail(&files, &valid, &mut report)?;
         progress.set_done(total);

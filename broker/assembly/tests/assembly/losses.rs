@@ -420,6 +420,49 @@ async fn after_a_loss_of_power_of_all_machines_the_most_advanced_replica_leads()
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn after_a_loss_of_power_a_cut_log_wins_with_its_records_but_not_with_a_corrupt_epoch() {
+    for has_corrupt_epoch in [false, true] {
+        let mut cluster = Cluster::with_lease_file().await;
+        cluster.three_voters().await;
+        create_on(&mut cluster.client(0).await, "t", &[0, 1, 2], &[("min.insync.replicas", "2")]).await;
+        for offset in 0..10 {
+            assert_eq!(write(&cluster, 0, "t", &[1; 1000]).await, offset);
+        }
+        // A clean restart fsyncs these records, so that their corruption counts as damage.
+        for broker in cluster.brokers.iter_mut().filter_map(Option::take) {
+            broker.shutdown_without_handover().await;
+        }
+        cluster.start_all().await;
+        cluster.partition(0, "t", 0, |partition| partition.isr_nodes.len() == 3).await;
+        for offset in 10..15 {
+            assert_eq!(write(&cluster, 0, "t", &[2; 1000]).await, offset);
+        }
+        cluster.kill_all().await;
+
+        let segments = [0, 1, 2].map(|id: usize| cluster.configs[id].data_folder.join("t-0/00000000000000000000.log"));
+        let acknowledged = std::fs::read(&segments[2]).unwrap();
+        let (batch_bytes, mut damaged) = (acknowledged.len() / 15, acknowledged.clone());
+        damaged[3 * batch_bytes + 16] ^= 1;
+        if has_corrupt_epoch {
+            // The last batch that has survived claims the next leader epoch.
+            damaged.truncate(12 * batch_bytes);
+            damaged[11 * batch_bytes + 15] += 1;
+        } else {
+            for segment in &segments[..2] {
+                std::fs::write(segment, &acknowledged[..10 * batch_bytes]).unwrap();
+            }
+        }
+        std::fs::write(&segments[2], damaged).unwrap();
+        let boot_id_file = cluster.lease_file().with_file_name("boot-id");
+        std::fs::write(&boot_id_file, "the next boot\n").unwrap();
+        cluster.configs.iter_mut().for_each(|config| config.boot_id_file.clone_from(&boot_id_file));
+        cluster.start_all().await;
+        assert_eq!(write(&cluster, 0, "t", b"next").await, 15, "corrupt epoch: {has_corrupt_epoch}");
+        cluster.kill_all().await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_recreated_topic_does_not_adopt_an_old_log_without_a_topic_id() {
     let mut cluster = Cluster::with_lease_file().await;
     cluster.three_voters().await;

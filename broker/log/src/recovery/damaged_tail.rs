@@ -95,11 +95,11 @@ impl LogLoader<'_> {
         }
     }
 
-    /// Keeps the leader epochs of a damaged log if some of them begin after its new `end`. They show which batches continue the
-    /// log, and which other logs belong to deposed leaders.
-    pub(super) fn keep_cut_epochs(&self, files: &ListedFiles, end: Offset) -> Result<(), DiskError> {
+    /// Keeps the leader epochs of a damaged log if it is cut, or if some of them begin after its new `end`. They show which batches
+    /// continue the log, and which other logs belong to deposed leaders.
+    pub(super) fn keep_cut_epochs(&self, files: &ListedFiles, end: Offset, is_cut: bool) -> Result<(), DiskError> {
         let Some(epochs) = self.load_epochs(files)? else { return Ok(()) };
-        if epochs.entries().last().is_none_or(|last| last.start_offset < end) {
+        if epochs.entries().last().is_none_or(|last| last.start_offset < end && !is_cut) {
             return Ok(());
         }
         match epochs.store_cut(self.disk, self.dir) {
