@@ -55,7 +55,7 @@ pub enum ElectLeadersError {
     #[error("broker {0} has not reported where its log ends; repeat the request in a few seconds")]
     LogNotReported(BrokerId),
     /// This broker's log may still grow by acknowledged records (`ELIGIBLE_LEADERS_NOT_AVAILABLE`, 83).
-    #[error("broker {0} is still recovering the end of its damaged log; repeat the request in a few seconds")]
+    #[error("broker {0} is still recovering the end of its damaged log; repeat the request later")]
     EndNotRecovered(BrokerId),
     /// More partitions than one decision may change: repeat the request for the rest (`REQUEST_TIMED_OUT`, 7).
     #[error("more than {MAX_CHANGES} partitions need an election; repeat the request for the rest")]
@@ -166,7 +166,7 @@ fn replicas_behind(
     partition: &PartitionImage,
 ) -> Result<Vec<BrokerId>, ElectLeadersError> {
     let has_choice = partition.replicas.iter().filter(|broker| is_active(image, **broker)).count() > 1;
-    let logs = match reports.active_logs(image, key, partition) {
+    let logs = match reports.active_reports(image, key, partition) {
         Ok(logs) => logs,
         // Only in this state do all replicas report their logs.
         Err(broker) if has_choice && partition.has_lost_candidate() => {
@@ -174,11 +174,16 @@ fn replicas_behind(
         }
         Err(_) => return Ok(Vec::new()),
     };
-    let recovering = logs.iter().find(|(_, log)| log.end_recovery == Some(EndRecovery::Running));
+    // The wait is bounded, because the recovery may be queued behind long repairs.
+    let recovering = logs.iter().find(|(broker, report)| {
+        report.log.end_recovery == Some(EndRecovery::Running)
+            && partition.lost_logs.contains(broker)
+            && !report.is_overdue
+    });
     if let Some((broker, _)) = recovering.filter(|_| partition.has_lost_candidate()) {
         return Err(ElectLeadersError::EndNotRecovered(*broker));
     }
-    let ends: Vec<_> = logs.iter().map(|(broker, log)| (*broker, log.end)).collect();
+    let ends: Vec<_> = logs.iter().map(|(broker, report)| (*broker, report.log.end)).collect();
     let Some(latest) = ends.iter().map(|(_, end)| *end).max() else { return Ok(Vec::new()) };
     let is_behind = |broker: &BrokerId| !ends.contains(&(*broker, latest)) && !partition.elr.contains(broker);
     Ok(partition.replicas.iter().copied().filter(is_behind).collect())

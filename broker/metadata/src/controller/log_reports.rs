@@ -40,6 +40,8 @@ pub(super) struct Report {
     broker_epoch: BrokerEpoch,
     /// When the broker first made it.
     first_at: MonotonicMs,
+    /// Whether the broker has repeated it for as long as the controller waits for a replica.
+    pub(super) is_overdue: bool,
 }
 
 /// The valid reports of one partition.
@@ -136,7 +138,8 @@ impl LogReports {
             }
             known.reports.retain(|id, report| is_registered_as(image, *id, report.broker_epoch));
             let first_at = known.reports.get(&heartbeat.broker_id).map_or(now, |earlier| earlier.first_at);
-            let report = Report { log: log.clone(), broker_epoch: heartbeat.broker_epoch, first_at };
+            let is_overdue = now - first_at >= timeout_ms;
+            let report = Report { log: log.clone(), broker_epoch: heartbeat.broker_epoch, first_at, is_overdue };
             known.reports.insert(heartbeat.broker_id, report);
             let (reports, waited_ms) = (known.reports.clone(), now - known.first_at);
             let metadata_end = known.metadata_end;
@@ -148,27 +151,27 @@ impl LogReports {
         reported
     }
 
-    /// The logs of a leaderless partition's active replicas. Leaves out a log that its broker cannot open.
+    /// The reports of a leaderless partition's active replicas. Leaves out a log that its broker cannot open.
     ///
     /// # Errors
     /// Returns an active replica that has not reported its log.
-    pub(super) fn active_logs(
+    pub(super) fn active_reports(
         &self,
         image: &Image,
         key: TopicIdPartition,
         partition: &PartitionImage,
-    ) -> Result<Vec<(BrokerId, &ReplicaLog)>, BrokerId> {
+    ) -> Result<Vec<(BrokerId, &Report)>, BrokerId> {
         let known = self.by_partition.get(&key).filter(|known| known.leader_epoch == partition.leader_epoch);
-        let mut logs = Vec::new();
+        let mut reports = Vec::new();
         for id in partition.replicas.iter().copied().filter(|id| is_active(image, *id)) {
             let is_current = |report: &&Report| is_registered_as(image, id, report.broker_epoch);
             match known.and_then(|known| known.reports.get(&id)).filter(is_current) {
-                Some(report) => logs.push((id, &report.log)),
+                Some(report) => reports.push((id, report)),
                 None if has_to_report(partition, id) && self.has_applied(image, id, image.end_offset()) => {}
                 None => return Err(id),
             }
         }
-        Ok(logs)
+        Ok(reports)
     }
 
     /// Whether the last heartbeat of the broker's registration has shown that it knows the metadata below `end`.

@@ -11,7 +11,7 @@ use std::collections::BTreeSet;
 
 use odradek_model::{BrokerId, EndRecovery, TopicName};
 
-use super::log_reports::{Report, ReportedLogs};
+use super::log_reports::ReportedLogs;
 use super::min_isr::effective_min_isr;
 use super::partition_change::{Election, PartitionChange};
 use super::partition_updates::{MAX_CHANGES, is_active};
@@ -146,13 +146,17 @@ fn include_recovered_ends(
     let intact = logs.of(best_intact)?;
     let (mut leader, mut latest) = (best_intact, intact.log.end);
     for broker in missing.iter().copied().filter(|broker| is_active(image, *broker)) {
-        let Some(Report { log, .. }) = logs.of(broker) else { continue };
-        match log.end_recovery {
-            Some(EndRecovery::Finished) if log.end > latest => (leader, latest) = (broker, log.end),
-            None | Some(EndRecovery::Finished) => {}
-            // The time counts from the report of the intact replica, since the recovery may have needed its batches.
-            Some(_) if is_covered(log, intact.log.end) || logs.age_ms(intact) >= logs.timeout_ms => {}
-            Some(_) => return None,
+        let Some((report, recovery)) = logs.of(broker).and_then(|report| Some((report, report.log.end_recovery?)))
+        else {
+            continue;
+        };
+        // The time counts from the later of the two reports, since the recovery may need the batches of the intact replica.
+        let is_late = logs.age_ms(intact).min(logs.age_ms(report)) >= logs.timeout_ms;
+        if recovery != EndRecovery::Finished && !is_late && !is_covered(&report.log, intact.log.end) {
+            return None;
+        }
+        if recovery != EndRecovery::Running && report.log.end > latest {
+            (leader, latest) = (broker, report.log.end);
         }
     }
     Some(leader)

@@ -50,10 +50,8 @@ impl ReplicaRepair {
 
     /// The progress that a log with cut files reports to the controller.
     pub fn end_recovery(&self, facts: &RepairFacts<'_>) -> EndRecovery {
-        if facts.condition != LogCondition::Intact {
-            return EndRecovery::Waiting;
-        }
-        if !matches!(&self.phase, Phase::BackingOff { seen, .. } if *seen == circumstances(facts)) {
+        let has_tried_all = matches!(&self.phase, Phase::BackingOff { seen, .. } if *seen == circumstances(facts));
+        if facts.condition != LogCondition::Intact || !has_tried_all {
             return EndRecovery::Running;
         }
         // A broker that is down counts only if the controller waits for it too.

@@ -316,7 +316,13 @@ fn the_election_waits_until_a_cut_log_has_recovered_its_end_and_takes_that_log_i
         assert_eq!(test.report_log(1, &cut(recovered_end, EndRecovery::Finished)), Some(missing));
         assert_eq!(test.leader(), Some(leader));
     }
-    let mut test = awaiting_a_damaged_log();
-    test.now += UNCLEAN_RECOVERY_TIMEOUT_MS;
-    assert_eq!(test.report_log(1, &cut(7, EndRecovery::Waiting)), Some(vec![1]), "the wait is bounded");
+    // A broker that returns late still gets the whole time. Afterwards its log can win, unless it may still be damaged.
+    for (recovery, leader) in [(EndRecovery::Waiting, 1), (EndRecovery::Running, 2)] {
+        let mut test = awaiting_a_damaged_log();
+        test.now += UNCLEAN_RECOVERY_TIMEOUT_MS;
+        assert_eq!(test.report_log(1, &cut(60, recovery)), None);
+        test.now += UNCLEAN_RECOVERY_TIMEOUT_MS;
+        test.report_log(1, &cut(60, recovery));
+        assert_eq!(test.leader(), Some(leader));
+    }
 }
