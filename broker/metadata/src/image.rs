@@ -224,8 +224,8 @@ impl PartitionImage {
     }
 
     /// Whether a partition with several replicas has no leader because each log that may have been complete is listed as lost.
-    /// The controller then elects no leader by itself, and the lost replicas recover their ends at once (docs/protocol/log.md,
-    /// "Ends that were cut off").
+    /// The controller then elects no leader by itself, and the lost replicas recover their ends, even without cut files
+    /// (docs/protocol/log.md, "Ends that were cut off").
     pub fn has_lost_all_ends(&self) -> bool {
         let is_lost = |broker: &BrokerId| self.lost_logs.contains(broker);
         let has_lost_candidates = self.elr.is_empty()

@@ -5,9 +5,9 @@
 /// because these files may hold the only copy of acknowledged records.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum EndRecovery {
-    /// The replica has not yet tried all sources that are available now.
+    /// The replica has not yet tried all sources that are available now, or has to repair further damage first.
     Running,
-    /// The replica cannot go on for now: a broker does not answer, or the log or its volume has further damage.
+    /// The log has no known damage, but cannot grow for now, because a broker does not answer or the volume fails.
     Waiting,
     /// The log has no known damage, and contains all that its sources can supply.
     Finished,

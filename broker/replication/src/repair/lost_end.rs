@@ -2,7 +2,7 @@
 //! The last part of a repair, in which an intact log lacks its end (docs/protocol/log.md, "Ends that were cut off").
 //!
 //! If the partition has a leader, ordinary replication brings the end back. Otherwise the replica recovers it from the cut files
-//! and from the other replicas, so that the election which an administrator requests gives up as few records as possible.
+//! and from the other replicas, so that the next election gives up as few records as possible.
 
 use odradek_model::{BrokerId, EndRecovery, MonotonicTime};
 
