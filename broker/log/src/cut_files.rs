@@ -183,15 +183,17 @@ impl CutFile {
         previous_epoch: Option<LeaderEpoch>,
     ) -> Result<bool, DiskError> {
         let epoch = header.partition_leader_epoch;
-        if previous_epoch == Some(epoch)
-            || self.epochs.epoch_at(header.last_offset()).is_none_or(|former| former == epoch)
-        {
+        let former = self.epochs.epoch_at(header.last_offset());
+        if previous_epoch == Some(epoch) || former == Some(epoch) {
             return Ok(true);
         }
         scanner.skip(header);
         let successor = unless_damaged(scanner.peek())?.flatten();
         scanner.seek(position);
-        Ok(successor.is_some_and(|next| next.partition_leader_epoch == epoch))
+        let next_epoch = successor.map(|next| next.partition_leader_epoch);
+        // If nothing is known about the earlier batches, only a lower epoch in the next one can disprove this one.
+        let is_unopposed = former.is_none() && previous_epoch.is_none() && next_epoch.is_none_or(|next| next > epoch);
+        Ok(next_epoch == Some(epoch) || is_unopposed)
     }
 }
 

@@ -92,7 +92,7 @@ mod tests {
     use std::path::Path;
     use std::sync::Arc;
 
-    use odradek_disk::{Disk, SimulatedDisk};
+    use odradek_disk::{Disk, SimulatedDisk, read_small_file, write_file_durably};
     use odradek_log::{Log, LogOptions, LogSettings};
     use odradek_records::{BatchBuilder, BatchOptions};
 
@@ -126,11 +126,14 @@ mod tests {
         log
     }
 
-    /// An empty log whose batches are in a cut file. The batch at the offset `damaged` has a wrong checksum.
+    /// An empty log whose batches and epochs are in cut files. The batch at the offset `damaged` has a wrong checksum.
     fn cut_log(epochs: &[LeaderEpoch], damaged: u64) -> Log {
         let (disk, cut) = (SimulatedDisk::new(1), Path::new("/orders-0/00000000000000000000.log.cut"));
         let batch_bytes = log_with(&disk, epochs).reader().size_bytes() / epochs.len() as u64;
         disk.rename(&cut.with_extension(""), cut).expect("renamed");
+        let checkpoint = cut.with_file_name("leader-epoch-checkpoint");
+        let text = read_small_file(&disk, &checkpoint, 1 << 10).expect("readable").expect("it exists");
+        write_file_durably(&disk, &checkpoint.with_extension("cut"), &text).expect("written");
         disk.corrupt(cut, (damaged + 1) * batch_bytes - 2, 1);
         open(&disk)
     }

@@ -11,7 +11,7 @@ use super::log_reports::LogReports;
 use super::min_isr::TopicElectionSettings;
 use super::partition_change::{Election, PartitionChange};
 use super::partition_updates::{MAX_CHANGES, is_active};
-use super::{ControllerSettings, Decision};
+use super::{ControllerSettings, Decision, ReplicaLogEnd};
 use crate::records::RecordBody;
 use crate::{Image, PartitionImage, Record, TopicImage};
 
@@ -183,7 +183,11 @@ fn replicas_behind(
     if let Some((broker, _)) = recovering.filter(|_| partition.has_lost_candidate()) {
         return Err(ElectLeadersError::EndNotRecovered(*broker));
     }
-    let ends: Vec<_> = logs.iter().map(|(broker, report)| (*broker, report.log.end)).collect();
+    // No leader has written in the current epoch, so a damaged log that claims it has a corrupt epoch.
+    let is_plausible = |(broker, end): &(BrokerId, ReplicaLogEnd)| {
+        end.last_epoch < partition.leader_epoch || !partition.lost_logs.contains(broker)
+    };
+    let ends: Vec<_> = logs.iter().map(|(broker, report)| (*broker, report.log.end)).filter(is_plausible).collect();
     let Some(latest) = ends.iter().map(|(_, end)| *end).max() else { return Ok(Vec::new()) };
     let is_behind = |broker: &BrokerId| !ends.contains(&(*broker, latest)) && !partition.elr.contains(broker);
     Ok(partition.replicas.iter().copied().filter(is_behind).collect())

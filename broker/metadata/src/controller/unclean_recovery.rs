@@ -135,8 +135,8 @@ fn most_advanced(
 /// The replica to elect in place of `best_intact`, once the `missing` replicas have recovered their ends from their cut files. `None`
 /// while the controller waits for that.
 ///
-/// After a loss of power, these files may hold committed records that no other replica had fsynced. A recovered log that is more
-/// advanced than `best_intact` contains all committed records of that replica, for the same reason as any more advanced log does.
+/// After a loss of power, these files may hold committed records that no other replica had fsynced. A recovered log wins only if it
+/// contains the whole log of `best_intact`. A later leader epoch is not enough, since damage may have changed it.
 fn include_recovered_ends(
     image: &Image,
     logs: &ReportedLogs,
@@ -155,7 +155,7 @@ fn include_recovered_ends(
         if recovery != EndRecovery::Finished && !is_late && !is_covered(&report.log, intact.log.end) {
             return None;
         }
-        if recovery != EndRecovery::Running && report.log.end > latest {
+        if recovery != EndRecovery::Running && report.log.end > latest && report.log.contains(&intact.log) {
             (leader, latest) = (broker, report.log.end);
         }
     }

@@ -316,6 +316,11 @@ fn the_election_waits_until_a_cut_log_has_recovered_its_end_and_takes_that_log_i
         assert_eq!(test.report_log(1, &cut(recovered_end, EndRecovery::Finished)), Some(missing));
         assert_eq!(test.leader(), Some(leader));
     }
+    let corrupt = ReplicaLog { end: ReplicaLogEnd { last_epoch: 85, offset: 8 }, ..cut(8, EndRecovery::Finished) };
+    let mut test = awaiting_a_damaged_log();
+    assert_eq!(test.report_log(1, &corrupt), None);
+    test.now += UNCLEAN_RECOVERY_TIMEOUT_MS;
+    assert_eq!((test.report_log(1, &corrupt), test.leader()), (Some(vec![1]), Some(2)), "its epoch proves nothing");
     // A broker that returns late still gets the whole time. Afterwards its log can win, unless it may still be damaged.
     for (recovery, leader) in [(EndRecovery::Waiting, 1), (EndRecovery::Running, 2)] {
         let mut test = awaiting_a_damaged_log();
