@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use odradek_log::{LeaderEpochs, LogError, LogReader, ReadError};
-use odradek_model::{BucketState, LeaderEpoch, LocalStart, Offset, TieredPhase, Timestamp, TopicIdPartition};
+use odradek_model::{BucketState, LeaderEpoch, LocalStart, Offset, Timestamp, TopicIdPartition};
 use odradek_partition::{
     DownloadJob, DownloadStep, DownloadedObject, FetchPlan, FollowError, HeadState, MaintenanceJob, Partition,
     PartitionEffect, RestoreError, RestoreJob, RestoreStep, TieredRestart,
@@ -74,9 +74,8 @@ impl Replica {
         });
         // Admits the replica to that list, which the change then makes it join.
         self.worklists.leave(PeriodicTask::Tiering);
-        let is_stopping = |state: &Arc<BucketState>| state.phase == TieredPhase::Stopping;
-        let loses_objects =
-            state.as_ref().is_some_and(is_stopping) && !partition.bucket_state().is_some_and(is_stopping);
+        let is_leaving = |state: &Arc<BucketState>| state.phase.is_switching_off();
+        let loses_objects = state.as_ref().is_some_and(is_leaving) && !partition.bucket_state().is_some_and(is_leaving);
         let mut effects = partition.set_bucket_state(state, leader_epoch);
         // Until the backfill, this log may be the only copy of uploaded records, which a loss of power must not take.
         effects.extend(loses_objects.then_some(PartitionEffect::Flush));
