@@ -37,6 +37,7 @@ impl World {
             observation
             && self.has_corrupt_batch(id, *key)
         {
+            self.oracle.records.forget_compaction_start(*key, id);
             return;
         }
         self.check_removals(id, observation);

@@ -131,6 +131,14 @@ impl Records {
         Ok(())
     }
 
+    /// A broker compacts a log that cannot be read. If the pass drops the corrupt batch, its result must not be compared with the log
+    /// before an earlier pass.
+    pub(in crate::cluster) fn forget_compaction_start(&mut self, key: TopicIdPartition, broker: usize) {
+        if let Some(history) = self.partitions.get_mut(&key) {
+            history.passes.last.remove(&broker);
+        }
+    }
+
     /// A broker has compacted its log.
     pub(in crate::cluster) fn compaction_completed(
         &self,
