@@ -127,7 +127,7 @@ impl LeaderEpochCache {
         Ok(Some(Self { epochs: LeaderEpochs::new(entries), needs_store: false, stored }))
     }
 
-    /// The epochs that the log had before it lost its end; empty if it has lost none of them, or if their file is corrupt.
+    /// The epochs that the log had before it lost its end; empty if no start has kept them, or if their file is corrupt.
     pub(crate) fn load_cut(disk: &dyn Disk, dir: &Path) -> Result<LeaderEpochs, DiskError> {
         match read_small_file(disk, &dir.join(CUT_EPOCHS), MAX_FILE_BYTES) {
             Ok(bytes) => Ok(LeaderEpochs::new(bytes.and_then(|bytes| Self::parse(&bytes)).unwrap_or_default())),

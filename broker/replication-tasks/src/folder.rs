@@ -197,8 +197,8 @@ pub struct OpenedLog {
     pub partition: Partition,
     /// What recovery found and changed.
     pub report: LogRecoveryReport,
-    /// Whether the checkpoints on disk have wrong offsets for it: those of another topic with its name, offsets
-    /// above the log end, or a log start that was lowered. They must be written before anything is appended.
+    /// Whether the checkpoints on disk have wrong offsets for this log: the offsets of another topic with the same name, offsets
+    /// above the log end, or a log start that was lowered since. The checkpoints must be written before anything is appended.
     pub has_stale_checkpoint: bool,
 }
 

@@ -81,7 +81,7 @@ impl Search<'_> {
 
     /// The footer of the newest readable object that ends within `ends`, and whose last record has its epoch in `epochs`. That
     /// object has the same records as the log from which the epochs come (KIP-101). A restored cluster repeats epochs, so among
-    /// objects with the same end, those of the substitute's uploader come first.
+    /// objects with the same end, the search prefers an object from the substitute's uploader.
     async fn find_earlier_object(
         &self,
         substitute: &ObjectName,
