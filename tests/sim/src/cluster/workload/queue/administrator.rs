@@ -36,8 +36,8 @@ impl QueueAdministrator {
             (Phase::Working | Phase::Paused, 0..10) if queue.blocks_dead_letters => accept_letters(context, choice < 3),
             (Phase::Working, 10..22) if context.has_faults || choice < 12 => replace_replica(context),
             (Phase::Paused, 10..16) => add_partition(context),
-            (Phase::Paused, 20..45) if queue.resets => reset(context),
-            (Phase::Paused, 45..49) if queue.resets => {
+            (Phase::Paused, 20..38) if queue.resets => reset(context),
+            (Phase::Paused, 38..52) if queue.resets => {
                 let topics = vec![DeleteShareGroupOffsetsRequestTopic { topic_name: JOBS.into() }];
                 context.call_coordinator(QueueRequest::Delete(DeleteShareGroupOffsetsRequest {
                     group_id: GROUP.into(),
