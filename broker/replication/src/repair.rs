@@ -303,6 +303,8 @@ pub struct ReplicaRepair {
     is_copying: bool,
     /// Since when a lost log has waited for an election without growing, and in which circumstances.
     awaits_election: Option<(MonotonicTime, Circumstances)>,
+    /// The circumstances in which no replica could continue the log, unless the log has grown since.
+    exhausted_in: Option<Circumstances>,
 }
 
 impl ReplicaRepair {
@@ -318,6 +320,7 @@ impl ReplicaRepair {
             backoff_ms: MIN_BACKOFF_MS,
             is_copying: false,
             awaits_election: None,
+            exhausted_in: None,
         }
     }
 
@@ -462,7 +465,7 @@ impl ReplicaRepair {
             }
             (Phase::Extending, RepairOutcome::Progress) => {
                 (self.phase, self.state, self.backoff_ms) = (Phase::Extending, RepairState::Repairing, MIN_BACKOFF_MS);
-                self.awaits_election = Some((now, circumstances(facts)));
+                (self.awaits_election, self.exhausted_in) = (Some((now, circumstances(facts))), None);
             }
             (Phase::Extending, RepairOutcome::SourceLacks) => self.end_extension(facts.absent_replica(), facts, now),
             (Phase::Extending, RepairOutcome::SourceSilent(source)) => self.end_extension(Some(source), facts, now),

@@ -50,8 +50,13 @@ impl ReplicaRepair {
 
     /// The progress that a log with cut files reports to the controller.
     pub fn end_recovery(&self, facts: &RepairFacts<'_>) -> EndRecovery {
-        let has_tried_all = matches!(&self.phase, Phase::BackingOff { seen, .. } if *seen == circumstances(facts));
-        if facts.condition != LogCondition::Intact || !has_tried_all {
+        // A mere retry is not reported as running, because the controller passes over a log that is still running at its timeout.
+        let tried_in = match &self.phase {
+            Phase::BackingOff { seen, .. } => Some(*seen),
+            Phase::Extending => self.exhausted_in,
+            _ => None,
+        };
+        if facts.condition != LogCondition::Intact || tried_in != Some(circumstances(facts)) {
             return EndRecovery::Running;
         }
         // A broker that is down counts only if the controller waits for it too.
@@ -67,6 +72,7 @@ impl ReplicaRepair {
     /// Ends an attempt in which no replica has continued the log. The administrator is asked for an election only if no replica
     /// is `silent`, and once the controller has had the time to elect a leader by itself.
     pub(super) fn end_extension(&mut self, silent: Option<BrokerId>, facts: &RepairFacts<'_>, now: MonotonicTime) {
+        self.exhausted_in = Some(circumstances(facts));
         if let Some(silent) = silent {
             self.wait_for(RepairObstacle::EndUnreachable(silent), facts, now);
         } else if self.awaits_election.is_some_and(|(since, _)| now.millis_since(since) < END_REPORT_MS) {

@@ -127,7 +127,11 @@ fn an_election_is_advised_only_once_all_replicas_have_answered_and_the_new_end_i
     test.run(&[(RepairStep::Extend, RepairOutcome::SourceSilent(BrokerId(3)))]);
     assert_eq!(test.repair.obstacle(), Some(RepairObstacle::EndUnreachable(BrokerId(3))));
     test.now.0 += MAX_BACKOFF_MS;
-    test.run(&[(RepairStep::Extend, Progress), (RepairStep::Extend, SourceLacks)]);
+    let progress = |test: &mut Test| test.with(|repair, facts, _| repair.end_recovery(facts));
+    assert_eq!((test.next(), progress(&mut test)), (RepairStep::Extend, EndRecovery::Waiting), "a mere retry");
+    test.run(&[(RepairStep::Extend, Progress)]);
+    assert_eq!(progress(&mut test), EndRecovery::Running);
+    test.run(&[(RepairStep::Extend, SourceLacks)]);
     assert_eq!(test.repair.obstacle(), None);
     test.now.0 += END_REPORT_MS;
     test.run(&[(RepairStep::Extend, SourceLacks)]);
