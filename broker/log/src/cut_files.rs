@@ -101,16 +101,14 @@ impl LogReader {
     /// The cut files in the order of their offsets.
     fn list_cut_files(&self) -> Result<Vec<CutFile>, DiskError> {
         let (dir, mut files) = (&self.shared.directory.path, Vec::new());
-        let epochs = LeaderEpochCache::load_cut(self.shared.disk(), dir)?;
         for entry in self.shared.disk().list(dir)? {
             let first_offset = entry.name.strip_suffix(CUT_SUFFIX).and_then(|name| name.parse::<Offset>().ok());
             if let Some(first_offset) = first_offset {
-                files.push(CutFile {
-                    first_offset,
-                    path: dir.join(&entry.name),
-                    size: entry.len,
-                    epochs: epochs.clone(),
-                });
+                let epochs = match files.last() {
+                    Some(CutFile { epochs, .. }) => epochs.clone(),
+                    None => LeaderEpochCache::load_cut(self.shared.disk(), dir)?,
+                };
+                files.push(CutFile { first_offset, path: dir.join(&entry.name), size: entry.len, epochs });
             }
         }
         files.sort_by_key(|file| file.first_offset);
@@ -173,8 +171,8 @@ impl CutFile {
     }
 
     /// Whether the log's former epochs confirm the leader epoch of the batch at `position`, which no checksum covers. An epoch that is
-    /// too high would let a short log win an election. After a loss of power their file may be outdated, so a neighbour with the
-    /// same epoch confirms it too. Leaves the scanner at `position`.
+    /// too high would let a short log win an election. After a loss of power their file may lack the latest epochs, so the neighbouring
+    /// batches count too, as they do in recovery. Leaves the scanner at `position`.
     fn has_true_epoch(
         &self,
         scanner: &mut BatchScanner<'_>,
@@ -191,9 +189,8 @@ impl CutFile {
         let successor = unless_damaged(scanner.peek())?.flatten();
         scanner.seek(position);
         let next_epoch = successor.map(|next| next.partition_leader_epoch);
-        // If nothing is known about the earlier batches, only a lower epoch in the next one can disprove this one.
-        let is_unopposed = former.is_none() && previous_epoch.is_none() && next_epoch.is_none_or(|next| next > epoch);
-        Ok(next_epoch == Some(epoch) || is_unopposed)
+        let is_new = self.epochs.latest().max(previous_epoch) < Some(epoch);
+        Ok(next_epoch == Some(epoch) || (is_new && next_epoch.is_none_or(|next| next > epoch)))
     }
 }
 
@@ -306,10 +303,22 @@ impl Log {
             let may_begin_epoch =
                 (is_linked || former == Some(epoch)) && (latest.unwrap_or(0)..=max_epoch).contains(&epoch);
             let has_epoch = (latest == Some(epoch) || may_begin_epoch) && former <= Some(epoch);
-            if !has_epoch || header.base_offset != self.end || header.record_count <= header.last_offset_delta {
+            // DeleteRecords may have put the log start inside a batch.
+            let start = self.local_start().0;
+            let contains_start = start == self.end && (header.base_offset + 1..header.next_offset()).contains(&start);
+            let is_next = header.base_offset == self.end || contains_start;
+            if !has_epoch || !is_next || header.record_count <= header.last_offset_delta {
                 break;
             }
-            match self.append_replicated(batch.bytes, now_ms) {
+            if contains_start {
+                self.move_empty_log(header.base_offset, now_ms)?;
+            }
+            let appended = self.append_replicated(batch.bytes, now_ms);
+            if self.end < start {
+                self.move_empty_log(start, now_ms)?;
+            }
+            self.raise_local_start(start)?;
+            match appended {
                 Ok(_) => is_linked = true,
                 Err(AppendError::Disk(error)) => return Err(error.into()),
                 Err(_) => break,

@@ -8,8 +8,8 @@ use crate::planted::{Planted, PlantedBug};
 use crate::recovery_report::LogRecoveryReport;
 use crc_fast::{CrcAlgorithm, Digest};
 use odradek_disk::{Disk, DiskError, DiskFile, OpenMode};
-use odradek_model::Offset;
-use odradek_records::{Batch, BatchError, BatchHeader, HEADER_BYTES, MAX_DECOMPRESSED_BYTES};
+use odradek_model::{LeaderEpoch, Offset};
+use odradek_records::{Batch, BatchError, BatchHeader, DecompressError, HEADER_BYTES, MAX_DECOMPRESSED_BYTES};
 use parking_lot::Mutex;
 use std::fmt;
 use std::ops::Range;
@@ -89,17 +89,27 @@ pub struct ExpectedLog {
     pub writes_survived: bool,
     /// Whether the controller may still list the log as lost. Otherwise recovery retires the cut files of reported damage.
     pub may_be_lost: bool,
+    /// The partition's current leader epoch, or [`LeaderEpoch::MAX`] if it is unknown. A single batch with a higher one is corrupt.
+    pub max_epoch: LeaderEpoch,
 }
 
 impl ExpectedLog {
-    /// Describes how the recovered log differs from the expected one.
-    pub(crate) fn damage(&self, had_clean_shutdown: bool, report: &LogRecoveryReport) -> Option<String> {
+    /// Describes how the recovered log differs from the expected one. Its valid batches end at `valid_end`, which may lie below the
+    /// log start.
+    pub(crate) fn damage(
+        &self,
+        had_clean_shutdown: bool,
+        valid_end: Offset,
+        report: &LogRecoveryReport,
+    ) -> Option<String> {
         // A killed process tears at most the batch it was writing, and a clean shutdown tears none. A power loss may
         // corrupt any batch whose fsync had not returned, and keep later ones. No such record was acknowledged, and
         // `end_offset` shows whether older ones are missing.
         let is_unexplained = had_clean_shutdown || (self.writes_survived && !report.is_torn);
         let truncation = report.truncation.as_ref().filter(|_| is_unexplained);
-        let (end, expected) = (report.log_end_offset, self.end_offset);
+        // An invalid batch among the deleted records also takes all later ones with it.
+        let end = if report.truncation.is_some() { valid_end } else { report.log_end_offset };
+        let expected = self.end_offset;
         match truncation {
             Some(truncation) => Some(truncation.clone()),
             None => (end < expected).then(|| format!("the log ends at offset {end}, expected at least {expected}")),
@@ -215,10 +225,13 @@ pub fn decompressed_size(batch: &Batch<'_>) -> Result<usize, BatchError> {
         records.iter().try_for_each(|record| record.map(drop))?;
         Ok(records.size_bytes())
     };
-    check(MAX_PARALLEL_BYTES).or_else(|_: BatchError| {
-        let _turn = LARGE_BATCH.lock();
-        check(usize::MAX)
-    })
+    match check(MAX_PARALLEL_BYTES) {
+        Err(BatchError::Decompress(DecompressError::TooLarge { .. })) => {
+            let _turn = LARGE_BATCH.lock();
+            check(usize::MAX)
+        }
+        checked => checked,
+    }
 }
 
 #[cfg(test)]
@@ -227,7 +240,8 @@ mod tests {
 
     #[test]
     fn a_tail_torn_by_the_last_shutdown_is_not_damage() {
-        let kept = ExpectedLog { existed: true, end_offset: 5, writes_survived: true, may_be_lost: true };
+        let kept =
+            ExpectedLog { existed: true, end_offset: 5, writes_survived: true, may_be_lost: true, max_epoch: i32::MAX };
         let lost_power = ExpectedLog { writes_survived: false, ..kept };
         let whole = LogRecoveryReport { log_end_offset: 5, ..LogRecoveryReport::default() };
         let torn = LogRecoveryReport { truncation: Some("torn".to_owned()), is_torn: true, ..whole.clone() };
@@ -242,7 +256,8 @@ mod tests {
             (lost_power, false, &broken, false),
             (lost_power, false, &short, true),
         ] {
-            assert_eq!(expected.damage(clean, report).is_some(), is_damaged, "{expected:?}, {clean}, {report:?}");
+            let damage = expected.damage(clean, report.log_end_offset, report);
+            assert_eq!(damage.is_some(), is_damaged, "{expected:?}, {clean}, {report:?}");
         }
     }
 }

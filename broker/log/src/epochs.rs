@@ -115,8 +115,11 @@ impl LeaderEpochCache {
 
     /// Loads the file; `None` if it is missing or corrupt, so that epochs must be rebuilt from the batches.
     pub(crate) fn load(disk: &dyn Disk, dir: &Path) -> Result<Option<Self>, DiskError> {
-        let path = dir.join(LEADER_EPOCH_CHECKPOINT);
-        let bytes = match read_small_file(disk, &path, MAX_FILE_BYTES) {
+        Self::load_file(disk, &dir.join(LEADER_EPOCH_CHECKPOINT))
+    }
+
+    fn load_file(disk: &dyn Disk, path: &Path) -> Result<Option<Self>, DiskError> {
+        let bytes = match read_small_file(disk, path, MAX_FILE_BYTES) {
             Ok(Some(bytes)) => bytes,
             Ok(None) => return Ok(None),
             Err(error) if error.kind == DiskErrorKind::TooLarge => return Ok(None),
@@ -129,11 +132,7 @@ impl LeaderEpochCache {
 
     /// The epochs that the log had before it lost its end; empty if no start has kept them, or if their file is corrupt.
     pub(crate) fn load_cut(disk: &dyn Disk, dir: &Path) -> Result<LeaderEpochs, DiskError> {
-        match read_small_file(disk, &dir.join(CUT_EPOCHS), MAX_FILE_BYTES) {
-            Ok(bytes) => Ok(LeaderEpochs::new(bytes.and_then(|bytes| Self::parse(&bytes)).unwrap_or_default())),
-            Err(error) if error.kind == DiskErrorKind::TooLarge => Ok(LeaderEpochs::default()),
-            Err(error) => Err(error),
-        }
+        Ok(Self::load_file(disk, &dir.join(CUT_EPOCHS))?.map(|cut| cut.epochs).unwrap_or_default())
     }
 
     /// Durably keeps these epochs for [`Self::load_cut`], unless an earlier start has kept later ones.

@@ -189,6 +189,8 @@ pub struct ReplicaSpec<'a> {
     pub is_new: bool,
     /// Whether the metadata lists the replica's log as lost.
     pub is_lost: bool,
+    /// The partition's leader epoch in the metadata.
+    pub leader_epoch: LeaderEpoch,
 }
 
 #[derive(Debug)]
@@ -394,6 +396,7 @@ impl ReplicaFolder {
                 end_offset: if self.writes_survived { committed.max(fsynced) } else { fsynced },
                 writes_survived: self.writes_survived,
                 may_be_lost: spec.is_lost,
+                max_epoch: spec.leader_epoch,
             };
             if spec.is_new {
                 previous.remove(&at);

@@ -75,8 +75,8 @@ impl Extension {
         let mut usable = 0;
         for Batch { header, bytes } in Batches::new(records).map_while(Result::ok) {
             let is_superseded = |limit: &Limit| {
-                header.base_offset >= limit.end
-                    || (header.base_offset == log_end && header.partition_leader_epoch < limit.min_epoch)
+                let is_at_end = (header.base_offset..header.next_offset()).contains(&log_end);
+                header.base_offset >= limit.end || (is_at_end && header.partition_leader_epoch < limit.min_epoch)
             };
             if self.limits.iter().any(|limit| limit.latest_epoch > read.latest_epoch && is_superseded(limit)) {
                 break;

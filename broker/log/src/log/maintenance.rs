@@ -179,7 +179,7 @@ impl Log {
     }
 
     /// Raises the start of a writable log, whether the earlier records are deleted or uploaded.
-    pub(super) fn raise_local_start(&mut self, offset: Offset) -> Result<DeletedSegments, LogError> {
+    pub(crate) fn raise_local_start(&mut self, offset: Offset) -> Result<DeletedSegments, LogError> {
         let start = self.local_start().0;
         if offset > self.end {
             return Err(LogError::OffsetOutOfRange { offset, start, end: self.end });
@@ -410,6 +410,16 @@ impl Log {
         self.start_empty_at(offset, now_ms)?;
         self.truncate_epochs_from(0)?;
         self.reload_producers(now_ms)
+    }
+
+    /// Lets a log without records start and end at `offset`. It keeps its leader epochs.
+    pub(crate) fn move_empty_log(&mut self, offset: Offset, now_ms: Timestamp) -> Result<(), LogError> {
+        assert_eq!(self.local_start().0, self.end, "the log has no records");
+        self.run_truncation(|log| {
+            log.begin_restart()?;
+            log.start_empty_at(offset, now_ms)?;
+            log.reload_producers(now_ms)
+        })
     }
 
     /// Makes reads fail, and deletes the files that would be wrong for an empty log.

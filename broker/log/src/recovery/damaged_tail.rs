@@ -71,7 +71,7 @@ impl LogLoader<'_> {
         let seal = files.stored.latest.get(&base);
         let was_sealed = seal.is_some_and(|seal| (seal.end_offset, seal.size) == (end, files.sizes[&base]));
         let missing = format!("{end:020}.log is missing or empty");
-        match self.expected?.damage(self.had_clean_shutdown, report) {
+        match self.expected?.damage(self.had_clean_shutdown, end, report) {
             Some(damage) if report.truncation.as_ref() == Some(&damage) => Some(damage),
             Some(damage) if was_sealed || base == end => Some(format!("{damage}: {missing}")),
             Some(damage) => Some(format!("{damage}: {base:020}.log has lost its end, or {missing}")),

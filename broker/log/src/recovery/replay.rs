@@ -4,7 +4,7 @@
 
 use crate::aborted::AbortedTransaction;
 use crate::batch_order::BatchOrder;
-use crate::epochs::{LeaderEpochCache, LeaderEpochs, may_be_bit_flip};
+use crate::epochs::{EpochEntry, LeaderEpochCache, LeaderEpochs, may_be_bit_flip};
 use crate::error::LogError;
 use crate::file_names::FileKind;
 use crate::partition_files::{read_indexes, read_producer_snapshot, write_producer_snapshot};
@@ -35,7 +35,11 @@ pub(super) struct ReplayedState {
     trusted: Range<Offset>,
     /// The stored epoch and the own epoch of the last two batches with a trusted one.
     last_epochs: [Option<(LeaderEpoch, LeaderEpoch)>; 2],
-    /// The offset of the last batch that contradicts a trusted epoch. A verification decides which of the two is wrong.
+    /// The highest epoch that the metadata or the file knows.
+    max_epoch: LeaderEpoch,
+    /// The previous batch, if it claimed to begin an epoch that the file lacks.
+    unconfirmed: Option<EpochEntry>,
+    /// The offset of the last batch whose epoch may be corrupt. A verification decides whether the batch or the file is wrong.
     pub(super) doubtful: Option<Offset>,
     pub(super) producers: ProducerReplay,
 }
@@ -48,12 +52,13 @@ impl ReplayedState {
         bases[after.saturating_sub(1)]
     }
 
-    /// Whether the file of the epochs has to be rebuilt, because it is an older copy or corrupt. A difference that
-    /// [`may_be_bit_flip`] explains counts only if the previous batch confirms it.
+    /// Whether the file of the epochs has to be rebuilt, because it is an older copy or corrupt. The last batch alone shows that
+    /// only if a leader may have had its epoch, and if [`may_be_bit_flip`] does not explain the difference. After a loss of power
+    /// it never does, since a wrong epoch would then decide the election.
     pub(super) fn contradicts_epochs(&self) -> bool {
         let [previous, Some((stored, epoch))] = self.last_epochs else { return false };
-        let is_confirmed = previous.is_some_and(|(_, previous)| previous == epoch) || !may_be_bit_flip(stored, epoch);
-        epoch >= 0 && stored != epoch && is_confirmed
+        let is_credible = self.trusted.end == Offset::MAX && epoch <= self.max_epoch && !may_be_bit_flip(stored, epoch);
+        epoch >= 0 && stored != epoch && (is_credible || previous.is_some_and(|(_, previous)| previous == epoch))
     }
 
     /// The epoch that the file has for a batch, unless a crash can have made that outdated.
@@ -86,10 +91,41 @@ impl ReplayedState {
         if let Some(stored) = self.trusted_epoch(header) {
             self.last_epochs = [self.last_epochs[1], Some((stored, epoch))];
             self.doubtful = (stored != epoch).then(|| header.last_offset()).or(self.doubtful);
-        } else if epoch >= 0 && self.epochs.latest().is_none_or(|last| epoch > last) {
-            self.epochs.assign(epoch, header.base_offset);
+        } else if epoch >= 0 && !self.is_trimmed(header) {
+            self.learn_epoch(EpochEntry { epoch, start_offset: header.base_offset });
         }
         self.producers.apply(header, control)
+    }
+
+    /// Whether the file omits the epoch of this batch only because its records are deleted.
+    fn is_trimmed(&self, header: &BatchHeader) -> bool {
+        self.latest_stored.is_some() && header.last_offset() < self.trusted.start.min(self.trusted.end)
+    }
+
+    /// Takes the epoch of a batch for which the file may be outdated. No checksum covers it, and an epoch that is too high would let a
+    /// short log win an election. So the next batch can disprove it, and has to confirm it if no leader is known to have had it.
+    fn learn_epoch(&mut self, batch: EpochEntry) {
+        if let Some(first) = self.unconfirmed.take() {
+            let earlier = self.epochs.epoch_at(first.start_offset - 1).unwrap_or(0);
+            if batch.epoch == first.epoch {
+                self.epochs.assign(first.epoch, first.start_offset);
+            } else if (earlier..first.epoch).contains(&batch.epoch) {
+                self.epochs.truncate_from_end(first.start_offset - 1);
+                self.doubtful = Some(first.start_offset);
+            }
+        }
+        let latest = self.epochs.latest();
+        if latest >= Some(batch.epoch) {
+            return;
+        }
+        self.unconfirmed = Some(batch);
+        if batch.epoch <= self.max_epoch {
+            self.epochs.assign(batch.epoch, batch.start_offset);
+        } else {
+            // Even the first batch gets an epoch, since no leader could tell otherwise whether this log diverges.
+            self.epochs.assign(latest.unwrap_or(0), batch.start_offset);
+            self.doubtful = Some(batch.start_offset);
+        }
     }
 }
 
@@ -132,8 +168,19 @@ impl LogLoader<'_> {
         let stored = LeaderEpochs::clone(&epochs);
         let is_complete = self.had_clean_shutdown || self.has_all_writes(files);
         let trusted = self.log_start..if is_complete { Offset::MAX } else { self.recovery_point };
-        let (last_epochs, doubtful) = ([None; 2], None);
-        Ok(ReplayedState { epochs, epochs_missing, latest_stored, stored, trusted, last_epochs, doubtful, producers })
+        let max_epoch = self.expected.map_or(LeaderEpoch::MAX, |expected| expected.max_epoch);
+        Ok(ReplayedState {
+            epochs,
+            epochs_missing,
+            latest_stored,
+            stored,
+            trusted,
+            last_epochs: [None; 2],
+            max_epoch: max_epoch.max(latest_stored.unwrap_or(0)),
+            unconfirmed: None,
+            doubtful: None,
+            producers,
+        })
     }
 
     /// `None` if the file is lost or corrupt. A log without batches needs none.

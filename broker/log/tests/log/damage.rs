@@ -30,7 +30,7 @@ impl Harm {
 }
 
 fn expecting(end_offset: Offset, writes_survived: bool) -> LogOptions {
-    let expected = ExpectedLog { existed: true, end_offset, writes_survived, may_be_lost: true };
+    let expected = ExpectedLog { existed: true, end_offset, writes_survived, may_be_lost: true, max_epoch: i32::MAX };
     LogOptions { expected: Some(expected), ..options(small_settings(), false, 0, 0) }
 }
 
@@ -216,7 +216,13 @@ fn after_a_power_failure_a_log_is_damaged_if_checkpointed_records_are_missing() 
     for harm in [Harm::Flipped, Harm::Lengthened, Harm::Hole] {
         for end_offset in [END, 0] {
             let disk = harmed(harm);
-            let expected = ExpectedLog { existed: true, end_offset, writes_survived: false, may_be_lost: true };
+            let expected = ExpectedLog {
+                existed: true,
+                end_offset,
+                writes_survived: false,
+                may_be_lost: true,
+                max_epoch: i32::MAX,
+            };
             let (_, report) = open(&disk, LogOptions { expected: Some(expected), ..expecting(0, false) });
             assert!(report.truncation.is_some(), "{harm:?}");
             // Without a checkpoint the truncated batch may be one whose fsync had not returned.

@@ -152,7 +152,13 @@ fn recovery_of_a_compacted_log_truncates_nothing() {
                 if loses_epochs {
                     disk.remove_file(&path("leader-epoch-checkpoint")).expect("removed");
                 }
-                let whole = ExpectedLog { existed: true, end_offset: END, writes_survived: true, may_be_lost: true };
+                let whole = ExpectedLog {
+                    existed: true,
+                    end_offset: END,
+                    writes_survived: true,
+                    may_be_lost: true,
+                    max_epoch: i32::MAX,
+                };
                 let options =
                     LogOptions { expected: Some(whole), ..options(small_settings(), was_closed, recovery_point, 0) };
                 let (mut log, report) = open(&disk, options);

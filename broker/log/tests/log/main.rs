@@ -12,6 +12,7 @@ mod many_logs;
 mod model;
 mod newest_record;
 mod open_files;
+mod power_loss;
 mod producers;
 mod readers;
 mod repair;

@@ -23,7 +23,8 @@ fn open_volume(disk: &SimulatedDisk, had_clean_shutdown: bool) -> LogVolume {
 }
 
 fn closed_at(dir: &Path, end_offset: Offset) -> LogOptions {
-    let expected = Some(ExpectedLog { existed: true, end_offset, writes_survived: true, may_be_lost: true });
+    let expected =
+        Some(ExpectedLog { existed: true, end_offset, writes_survived: true, may_be_lost: true, max_epoch: i32::MAX });
     LogOptions { dir: dir.into(), expected, ..options(LogSettings::default(), true, end_offset, 0) }
 }
 

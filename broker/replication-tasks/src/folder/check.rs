@@ -11,7 +11,7 @@ use odradek_log::{
     CLEANER_CHECKPOINT, ExpectedLog, HIGH_WATERMARK_CHECKPOINT, LOG_START_CHECKPOINT, Log, LogError, LogOptions,
     LogSettings, RECOVERY_POINT_CHECKPOINT, ReplicaIds, VerificationStep, read_offset_checkpoint, read_topic_id,
 };
-use odradek_model::{Offset, TopicId, TopicIdPartition, TopicName, TopicPartition};
+use odradek_model::{LeaderEpoch, Offset, TopicId, TopicIdPartition, TopicName, TopicPartition};
 
 use super::replica_ids::{is_used_log, read_replica_ids};
 use super::{CLEAN_SHUTDOWN_FILE, Checkpoints};
@@ -174,6 +174,7 @@ impl FolderCheck {
                 end_offset: high_watermark.max(recovery_point),
                 writes_survived: true,
                 may_be_lost: true,
+                max_epoch: LeaderEpoch::MAX,
             }),
             reserve: None,
         };

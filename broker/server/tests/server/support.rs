@@ -251,6 +251,7 @@ pub(crate) fn replica_spec<'a>(topic: &'a TopicName, settings: &'a TopicSettings
         producer_id_expiration_ms: 86_400_000,
         is_new,
         is_lost: false,
+        leader_epoch: i32::MAX,
     }
 }
 

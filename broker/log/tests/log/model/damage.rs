@@ -199,8 +199,13 @@ impl History<'_> {
         self.process = None;
         self.disk.restart(Outage::ProcessDeath);
         let (recovery_point, log_start_offset) = (self.checkpoints.recovery_point, self.checkpoints.log_start);
-        let expected =
-            ExpectedLog { existed: true, end_offset: recovery_point, writes_survived: true, may_be_lost: true };
+        let expected = ExpectedLog {
+            existed: true,
+            end_offset: recovery_point,
+            writes_survived: true,
+            may_be_lost: true,
+            max_epoch: i32::MAX,
+        };
         let options = LogOptions {
             dir: DIR.into(),
             topic_id: topic_id(),

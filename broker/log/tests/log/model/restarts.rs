@@ -116,6 +116,7 @@ impl History<'_> {
                     end_offset,
                     writes_survived,
                     may_be_lost: true,
+                    max_epoch: i32::MAX,
                 }),
                 reserve: None,
             };

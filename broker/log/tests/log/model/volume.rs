@@ -299,7 +299,13 @@ impl<'a> VolumeHistory<'a> {
             had_clean_shutdown,
             recovery_point,
             log_start_offset: start,
-            expected: Some(ExpectedLog { existed, end_offset: end, writes_survived: true, may_be_lost: true }),
+            expected: Some(ExpectedLog {
+                existed,
+                end_offset: end,
+                writes_survived: true,
+                may_be_lost: true,
+                max_epoch: i32::MAX,
+            }),
             reserve: Some(Arc::clone(&self.reserve)),
         };
         let opened = (self.open)(Arc::new(self.disk.clone()), Arc::default(), options, NOW_MS);
