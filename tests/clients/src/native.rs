@@ -3,7 +3,7 @@
 //! creation.
 
 use anyhow::{Context, Result, ensure};
-use odradek_harness::{alter_configs, eventually};
+use odradek_harness::{alter_configs, eventually, tiers_new_topics};
 use parking_lot::Mutex;
 use rdkafka::admin::{AdminClient, AdminOptions, NewTopic, ResourceSpecifier, TopicReplication};
 use rdkafka::client::DefaultClientContext;
@@ -136,12 +136,13 @@ pub fn topic_setting(bootstrap: &str, topic: &str, name: &str) -> Result<String>
     setting.value.clone().with_context(|| format!("setting {name} of topic {topic} has no value"))
 }
 
-/// Replaces all settings of a topic.
+/// Replaces all settings of a topic. In `make check-tiered`, the topic stays tiered.
 ///
 /// # Errors
 /// The broker refuses, or does not respond.
 pub fn set_topic_settings(bootstrap: &str, topic: &str, settings: &[(&str, &str)]) -> Result<()> {
-    set_settings(bootstrap, (TOPIC_RESOURCE, topic), settings)
+    let tiered = tiers_new_topics().then_some(("remote.storage.enable", "true"));
+    set_settings(bootstrap, (TOPIC_RESOURCE, topic), &[settings, tiered.as_slice()].concat())
 }
 
 /// Replaces all settings of a group.

@@ -25,7 +25,7 @@ const COMMAND_TIMEOUT: Duration = Duration::from_secs(90);
 const STOP_TIMEOUT: Duration = Duration::from_mins(1);
 
 /// Whether `ODRADEK_CHECK_TIERED` is set, with which `make check-tiered` runs the tests of ordinary topics on tiered ones.
-pub(crate) fn tiers_new_topics() -> bool {
+pub fn tiers_new_topics() -> bool {
     std::env::var_os("ODRADEK_CHECK_TIERED").is_some()
 }
 

@@ -50,7 +50,7 @@ pub use binary::{checkout, program, tool};
 pub use broker::{Broker, Flavor, StartOptions, TLS_AND_SCRAM};
 pub use broker_builder::BrokerBuilder;
 pub use broker_processes::{BrokerHost, BrokerProcesses, ClusterOptions};
-pub use dev::{BrokerStatus, DevBuilder, DevCluster};
+pub use dev::{BrokerStatus, DevBuilder, DevCluster, tiers_new_topics};
 pub use http_connection::{Event, HttpConnection};
 pub use jars::apache_kafka_classpath;
 pub use java::{JavaTools, ToolRun};

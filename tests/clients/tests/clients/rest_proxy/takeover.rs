@@ -95,8 +95,13 @@ fn a_paused_holder_does_not_serve_its_old_position() -> Result<()> {
     instance.through(&other.api).post("/positions", &at(1))?;
     write(&cluster, 0, "2\n")?;
     holder.process.signal(Signal::CONT)?;
-    assert_eq!(instance.poll()?, [1, 2]);
+    let mut values = instance.poll()?;
     assert_eq!(instance.committed()?["offset"], 1);
+    // A read from a bucket ends with its object.
+    if values == [1] {
+        values.extend(instance.poll()?);
+    }
+    assert_eq!(values, [1, 2]);
     Ok(())
 }
 
