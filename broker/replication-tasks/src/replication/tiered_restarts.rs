@@ -34,13 +34,20 @@ const SECURED_FOR: Duration = Duration::from_secs(30);
 
 type RejectedFetches = BTreeMap<TopicIdPartition, FetchPlan>;
 
+/// The objects of this generation were found to contain a follower's records below `end`.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+struct Secured {
+    generation: u32,
+    end: Offset,
+}
+
 #[derive(Debug)]
 pub(super) struct TieredRestarts {
     /// The latest rejected fetch of each partition, by leader. A leader has an entry while its task runs, and that task has one
     /// request in flight.
     by_leader: Mutex<BTreeMap<BrokerId, RejectedFetches>>,
-    /// The followers with a task that secures their logs, and the offset that it has reached once it has succeeded.
-    secured: Mutex<BTreeMap<TopicIdPartition, Option<Offset>>>,
+    /// The followers with a task that secures their logs, and its result once it has succeeded.
+    secured: Mutex<BTreeMap<TopicIdPartition, Option<Secured>>>,
     turns: Semaphore,
 }
 
@@ -105,8 +112,11 @@ impl TieredRestarts {
             return true;
         }
         let mut secured = self.secured.lock();
-        if let Some(reached) = secured.get(&key) {
-            return reached.is_some_and(|reached| reached >= end);
+        match secured.get(&key) {
+            Some(None) => return false,
+            Some(Some(known)) if known.generation == state.generation && known.end >= end => return true,
+            // An earlier result does not cover a follower that has restarted its log, and has fallen behind again.
+            Some(Some(_)) | None => {}
         }
         secured.insert(key, None);
         drop(secured);
@@ -125,7 +135,11 @@ impl TieredRestarts {
             self.secured.lock().insert(key, reached);
             tokio::time::sleep(SECURED_FOR).await;
         }
-        self.secured.lock().remove(&key);
+        let mut secured = self.secured.lock();
+        // A later task may have replaced the entry.
+        if secured.get(&key) == Some(&reached) {
+            secured.remove(&key);
+        }
     }
 }
 
@@ -133,12 +147,12 @@ fn facts_of(context: &TaskContext, key: TopicIdPartition) -> Option<TieredFacts>
     context.replicas.upgrade()?.replica(key)?.tiered_facts()
 }
 
-/// Returns the offset below which the bucket has the follower's records, unless the log has to be kept.
-async fn secure(context: &TaskContext, key: TopicIdPartition) -> Option<Offset> {
+/// Returns `None` if the log has to be kept.
+async fn secure(context: &TaskContext, key: TopicIdPartition) -> Option<Secured> {
     let (facts, uploaded) = (facts_of(context, key)?, Arc::clone(&context.replicas.upgrade()?.uploaded));
-    let end = facts.log_end.min(facts.state.tiered_end());
+    let secured = Secured { generation: facts.state.generation, end: facts.log_end.min(facts.state.tiered_end()) };
     let request = on_blocking_thread(move || facts.secure_request(key)).await;
-    let Err(error) = uploaded.secure(request).await else { return Some(end) };
+    let Err(error) = uploaded.secure(request).await else { return Some(secured) };
     context.replicas.upgrade()?.explain_stall(key, ReplicaTask::Replication, &error);
     None
 }
