@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use odradek_log::{LogReader, ProducerSnapshot, ReadError};
+use odradek_log::{DamageKind, LogDamage, LogReader, ProducerSnapshot, ReadError};
 use odradek_metadata::BrokerSettings;
 use odradek_model::{BucketState, ObjectEntry, Offset, PARTITION_EPOCH_JUMP, Planted, TopicIdPartition};
 use odradek_platform::clock::{Clock, Random};
@@ -76,20 +76,28 @@ impl Safeguard {
         Box::pin(self.advance(request, request.offsets.start, false)).await.unwrap_or(request.offsets.start)
     }
 
-    /// Secures all offsets of a log that is about to be discarded.
+    /// Secures all offsets of a log that is about to be discarded. No repair follows, so this continues after each damaged range.
     pub(crate) async fn secure_all(&self, request: &SecureRequest) -> Result<(), SecureError> {
         if Planted::<PlantedBug>::default().has(PlantedBug::LastCopyDiscarded) {
             return Ok(());
         }
         let mut next = request.offsets.start.max(request.state.log_start.0);
+        let mut reason_to_keep = None;
         while next < request.offsets.end.min(request.state.tiered_end()) {
-            let advanced = self.bucket.with_retries(|| Box::pin(self.advance(request, next, true))).await;
-            next = advanced.map_err(|error| match error {
-                RemoteError::Unavailable(reason) => SecureError::Unavailable(reason),
-                error => SecureError::LastCopy(error.to_string()),
-            })?;
+            next = match self.bucket.with_retries(|| Box::pin(self.advance(request, next, true))).await {
+                Ok(end) => end,
+                Err(RemoteError::Unavailable(reason)) => return Err(SecureError::Unavailable(reason)),
+                Err(error) => {
+                    let mut ranges = request.log.iter().flat_map(|log| log.reader.damage());
+                    let damage = ranges.find(|damage| damage.offsets.end > next);
+                    if !damage.as_ref().is_some_and(|damage| is_absent(damage) && damage.offsets.contains(&next)) {
+                        reason_to_keep.get_or_insert(error);
+                    }
+                    damage.map_or(Offset::MAX, |damage| damage.offsets.end)
+                }
+            };
         }
-        Ok(())
+        reason_to_keep.map_or(Ok(()), |error| Err(SecureError::LastCopy(error.to_string())))
     }
 
     /// Secures offsets from `from` on, and returns their end. Fails only if it cannot secure the first one.
@@ -249,7 +257,9 @@ impl Safeguard {
             let parts = DraftParts { producers: local_producers(reader, offset, now_ms)?, ..parts };
             let builder = ObjectBuilder::new(block_bytes, max_bytes.min(reader.bytes_from(offset) as usize));
             let mut draft = ObjectDraft::new(parts, builder);
-            let end = fill(reader, offset..up_to.min(lost.entry.name.end), max_bytes, &mut draft)?;
+            let damaged_from = reader.damage().into_iter().map(|damage| damage.offsets.start);
+            let up_to = damaged_from.filter(|start| *start > offset).fold(up_to.min(lost.entry.name.end), Offset::min);
+            let end = fill(reader, offset..up_to, max_bytes, &mut draft)?;
             let (object, footer) = draft.finish(end, &ObjectList::new(2), reader.aborted_transactions(offset, end)?)?;
             Ok((object, footer.entry))
         };
@@ -290,10 +300,18 @@ impl Safeguard {
     }
 }
 
+/// Whether the log has no bytes of these records, for example because its backfill has not copied them.
+fn is_absent(damage: &LogDamage) -> bool {
+    matches!(damage.kind, DamageKind::Missing | DamageKind::NotCopied)
+}
+
 /// Blocks.
 fn compare_sizes(log: &LocalLog, state: &BucketState, Lost { entry, is_group }: Lost) -> SizeComparison {
     let compare = |offsets: Range<Offset>, bytes: u64| {
-        let is_local = log.reader.local_start().0 <= offsets.start && offsets.end <= log.end;
+        let overlaps = |damage: &LogDamage| damage.offsets.start < offsets.end && offsets.start < damage.offsets.end;
+        let is_local = log.reader.local_start().0 <= offsets.start
+            && offsets.end <= log.end
+            && !log.reader.damage().iter().any(|damage| is_absent(damage) && overlaps(damage));
         is_local.then(|| has_size(&log.reader, offsets, bytes))
     };
     let bytes_through = |entry: ObjectEntry| entry.bytes_before.saturating_add(entry.record_bytes);
