@@ -72,6 +72,8 @@ pub struct RepairFacts<'a> {
     pub last_fetch_epoch: LeaderEpoch,
     /// The offset at which the records in the bucket end; 0 if there are none.
     pub tiered_end: Offset,
+    /// The committed log start, while the replicas copy the records from there on because tiered storage was switched off.
+    pub backfill_start: Option<Offset>,
 }
 
 impl RepairFacts<'_> {
@@ -87,6 +89,11 @@ impl RepairFacts<'_> {
     /// has given these records up.
     fn required_epoch(&self) -> Option<LeaderEpoch> {
         self.committed_epoch.filter(|epoch| *epoch >= self.partition.unclean_epoch)
+    }
+
+    /// Whether a log that begins at this offset has yet to copy records from this one, which may be their only copy.
+    fn is_needed_for_backfill(&self, other_start: Offset) -> bool {
+        self.backfill_start.is_some_and(|start| start.max(self.log_start) < other_start)
     }
 
     fn other_leader(&self) -> Option<BrokerId> {
@@ -562,7 +569,9 @@ impl ReplicaRepair {
         match outcome {
             // A leader that lacks committed records of this replica may be an older copy. Its own high watermark says
             // nothing, since it stands still while the ISR is too small.
-            RepairOutcome::Verified { next_offset, log_end, .. } if log_end >= facts.high_watermark => {
+            RepairOutcome::Verified { next_offset, log_start, log_end, .. }
+                if log_end >= facts.high_watermark && !facts.is_needed_for_backfill(log_start) =>
+            {
                 let end = end.unwrap_or(log_end);
                 if next_offset >= end {
                     (self.phase, self.state, self.may_rejoin) = (replacing, state, false);

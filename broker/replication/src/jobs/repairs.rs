@@ -118,6 +118,10 @@ impl ReplicaSnapshot {
                 .tiered(self.key)
                 .and_then(|state| state.objects)
                 .map_or(0, |objects| objects.head.name.end),
+            backfill_start: image
+                .tiered(self.key)
+                .filter(|state| state.phase == TieredPhase::Backfilling)
+                .map(|state| state.log_start.0),
         })
     }
 }

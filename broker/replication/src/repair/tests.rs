@@ -21,6 +21,7 @@ struct Test {
     high_watermark: Offset,
     committed_epoch: Option<LeaderEpoch>,
     tiered_end: Offset,
+    backfill_start: Option<Offset>,
     repair: ReplicaRepair,
     now: MonotonicTime,
 }
@@ -51,6 +52,7 @@ impl Test {
             high_watermark: 100,
             committed_epoch: None,
             tiered_end: 0,
+            backfill_start: None,
             repair: ReplicaRepair::new(now),
             now,
         }
@@ -74,6 +76,7 @@ impl Test {
                 committed_epoch: *committed_epoch,
                 last_fetch_epoch: 0,
                 tiered_end: *tiered_end,
+                backfill_start: self.backfill_start,
             },
             *now,
         )
@@ -289,5 +292,17 @@ fn a_directory_that_cannot_be_written_is_replaced_unless_only_space_is_lacking()
         let mut test = Test::new(2, &[2, 3]);
         test.run(&[(RepairStep::Rewrite { from: 0 }, RepairOutcome::VolumeFailed { is_shortage })]);
         assert_eq!(test.next(), next);
+    }
+}
+
+#[test]
+fn a_log_is_not_replaced_while_the_leader_has_yet_to_backfill_its_records() {
+    for (backfill_start, expected) in [(0, RepairStep::Wait), (60, RepairStep::ReplaceLog)] {
+        let mut test = Test::new(2, &[2, 3]);
+        test.mark_lost();
+        (test.partition.leader_epoch, test.backfill_start) = (1, Some(backfill_start));
+        test.patch_in_vain([SourceDiffers, SourceDiffers]);
+        test.run(&[(verify(0), Verified { next_offset: 100, log_start: 60, log_end: 100, leader_epoch: 0 })]);
+        assert_eq!(test.next(), expected);
     }
 }
