@@ -358,6 +358,8 @@ happenings! {
         SlowConsumerAdvanced,
         /// A restored volume lacked records that it had left to the bucket before a switch off.
         RestoredReplicaBackfills,
+        /// A switch off had left only a corrupt copy of some records, and an administrator sent a request to delete them.
+        DamagedOnlyCopyGivenUp,
         /// A leader or the controller kept changing during a lasting fault of the store, so its effects were not checked.
         LastingFaultExcused,
         /// A broker with a backlog used its slow link well.

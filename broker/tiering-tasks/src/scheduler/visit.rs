@@ -326,7 +326,8 @@ impl Scheduler {
         } else if steps.is_backfill_late {
             Some(format!(
                 "switching tiered storage off waits until the leader has copied the records below offset {} from \
-                 another replica; if a broker is down, start it, or give these records up with `odradek topic trim`",
+                 another replica; if a broker is down, start it, or give these records up with `odradek topic trim`; \
+                 if `odradek health` names offsets of which no replica has an intact copy, trim only up to their end",
                 facts.intact_start
             ))
         } else if let Some(broker) = steps.switch_waits_for {

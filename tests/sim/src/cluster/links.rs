@@ -113,8 +113,8 @@ impl World {
         let Some(large_end) = self.running(controller).map(|process| process.member().position.end) else { return };
         assert!(large_end > end || self.sim.violation.is_some(), "the controller accepts the large batch");
         while self.sim.violation.is_none()
-            && let Some(behind) =
-                (0..self.profile.brokers).find(|id| self.running(*id).is_none_or(|p| p.applied_end() < large_end))
+            && let Some(behind) = (0..self.profile.brokers)
+                .find(|id| self.running(*id).is_none_or(|p| p.image().end_offset() < large_end))
         {
             self.run_until(self.sim.now + 100);
             let (now, fenced) = (quorum(self), self.fenced_brokers());

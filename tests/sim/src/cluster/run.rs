@@ -414,7 +414,7 @@ impl World {
         if !image.brokers().all(|broker| broker.cordoned) && voters.any(is_cordoned) {
             return Err("a cordoned broker is a voter".to_owned());
         }
-        let is_current = |process: &Process| process.is_serving() && process.applied_end() >= image.end_offset();
+        let is_current = |process: &Process| process.is_serving() && process.image().end_offset() >= image.end_offset();
         if members.clone().all(|process| process.is_some_and(is_current)) {
             Ok(())
         } else {

@@ -14,7 +14,7 @@ use odradek_quorum::quorum::{MemberStatus, VoterSets};
 use odradek_records::Batches;
 use odradek_replication::jobs::CompactionProgress;
 use odradek_replication_tasks::events::ReplicaEvent;
-use odradek_replication_tasks::{Stall, TieredFacts};
+use odradek_replication_tasks::{ReplicaManager, TieredFacts};
 use odradek_share_state::{ShareKey, Writer};
 use odradek_tiering_tasks::Tiering;
 
@@ -153,9 +153,9 @@ impl Process {
         self.broker.platform.health.phase() != Phase::Starting && !self.stopping.is_cancelled()
     }
 
-    /// The end of the applied metadata.
-    pub(in crate::cluster) fn applied_end(&self) -> Offset {
-        self.broker.image().end_offset()
+    /// The metadata that the replicas have applied.
+    pub(in crate::cluster) fn image(&self) -> Arc<Image> {
+        self.broker.image()
     }
 
     /// The log end offset and the high watermark of a replica.
@@ -163,9 +163,9 @@ impl Process {
         self.inspect(key, |partition| (partition.log_end_offset(), partition.high_watermark()))
     }
 
-    /// The metadata that the replicas have applied, and the stalled tasks that `odradek health` would show.
-    pub(in crate::cluster) fn stalls(&self) -> (Arc<Image>, Vec<Stall>) {
-        (self.broker.image(), self.broker.replica_manager.stalls())
+    /// Reports the stalled tasks and the damaged replicas that `odradek health` would show.
+    pub(in crate::cluster) fn replica_manager(&self) -> &ReplicaManager {
+        &self.broker.replica_manager
     }
 
     pub(in crate::cluster) fn log_start(&self, key: TopicIdPartition) -> Option<Offset> {

@@ -33,7 +33,7 @@ impl World {
     /// The time of the first acknowledged change that a serving broker has not applied.
     fn missed_change(&self, id: usize) -> Option<u64> {
         let process = self.machines[id].process.as_ref().filter(|process| process.is_serving())?;
-        self.metadata_lag.acknowledged.range(process.applied_end() + 1..).next().map(|(_, at)| *at)
+        self.metadata_lag.acknowledged.range(process.image().end_offset() + 1..).next().map(|(_, at)| *at)
     }
 
     pub(super) fn check_metadata_lag(&mut self, id: usize, observation: &ProcessObservation) {
@@ -61,7 +61,11 @@ impl World {
     fn check_acknowledged_change(&mut self, end: Offset) {
         self.metadata_lag.acknowledged.entry(end).or_insert(self.sim.now);
         for (id, machine) in self.machines.iter().enumerate() {
-            if !machine.process.as_ref().is_some_and(|process| process.is_serving() && process.applied_end() < end) {
+            if !machine
+                .process
+                .as_ref()
+                .is_some_and(|process| process.is_serving() && process.image().end_offset() < end)
+            {
                 continue;
             }
             if self.metadata_lag.fenced_at.get(&id).is_some_and(|fenced_at| *fenced_at >= end) {

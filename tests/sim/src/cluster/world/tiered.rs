@@ -281,6 +281,7 @@ impl World {
         for (key, state) in self.tiered_states() {
             if self.sim.is_healed() {
                 self.remove_blocking_orphans(key, &state);
+                self.give_up_damaged_records(key);
             }
             for id in 0..self.machines.len() {
                 let Some(facts) = self.tiered_facts(id, key) else { continue };

@@ -5,10 +5,14 @@ use std::sync::Arc;
 
 use odradek_log::{DamageKind, LogDamage};
 use odradek_model::{BrokerId, BucketState, Offset, TieredPhase, TopicIdPartition};
+use odradek_replication_tasks::RepairState;
 
+use crate::cluster::message::Request;
+use crate::cluster::process::Input;
 use crate::cluster::profile::{TieredProfile, TieredWorkload};
 use crate::cluster::workload::{Observation, TRANSACTIONAL};
 use crate::cluster::world::World;
+use crate::network::Endpoint;
 use crate::{Happening, Violation, ViolationKind};
 
 impl World {
@@ -136,6 +140,38 @@ impl World {
             };
             needed_from < self.switched_end(key) && partition.replicas.len() > 1 && !partition.isr.iter().any(has_copy)
         })
+    }
+
+    /// Deletes the records of which the leader reports no intact copy, as the guide advises. That is justified only if a fault has
+    /// corrupted the only local copy, and a switch off has dropped the bucket's copy before the repair.
+    pub(super) fn give_up_damaged_records(&mut self, key: TopicIdPartition) {
+        let Some(leader) = self.leader_id(key).filter(|_| self.switched_end(key) > 0) else { return };
+        let Some(process) = &self.machines[leader].process else { return };
+        let report = process.replica_manager().damaged_replicas().into_iter().find(|replica| {
+            replica.state == RepairState::NoIntactCopy
+                && replica.topic.as_str() == self.topic_name(key)
+                && replica.partition == key.partition
+        });
+        let Some(lost) = report.and_then(|report| report.offsets) else { return };
+        let replicas = self.newest_image.partition(key).into_iter().flat_map(|partition| &partition.replicas);
+        let mut holders =
+            replicas.map(|broker| broker.0 as usize).filter_map(|id| Some((id, self.tiered_facts(id, key)?)));
+        let has_copy = holders.clone().any(|(_, facts)| {
+            (facts.local_start.0..facts.log_end).contains(&lost.start) && !facts.reader.is_damaged_at(lost.start)
+        });
+        let is_corrupt = holders.any(|(id, facts)| {
+            let covers = |damage: &LogDamage| damage.offsets.start <= lost.start && lost.end <= damage.offsets.end;
+            self.has_corrupt_batch(id, key)
+                && facts.reader.damage().iter().any(|damage| damage.kind == DamageKind::Corrupt && covers(damage))
+        });
+        if is_corrupt && !has_copy && lost.start < self.switched_end(key) {
+            self.sim.trace(|| format!("  tiered: a person gives up the damaged offsets {lost:?}"));
+            self.sim.tally.note(Happening::DamagedOnlyCopyGivenUp);
+            let offset = lost.end;
+            self.observe_client(0, &Observation::DeleteRecordsSent { key, offset });
+            let input = Input::Requested(Endpoint::Client(0), u64::MAX, Request::DeleteRecords { key, offset });
+            self.sim.schedule_input(0, self.sim.process(leader), input);
+        }
     }
 
     /// Checks that each switch off has ended after the faults, and that no replica still has to copy records because of one.
