@@ -100,6 +100,14 @@ impl TieredPartition {
         self.record_offsets(offsets).filter(|offset| !covered.iter().any(|range| range.contains(offset))).collect()
     }
 
+    /// The full keys and the names of all objects that were ever in a chain, including the inputs of merges.
+    pub(in crate::cluster) fn committed_objects(&self) -> impl Iterator<Item = (&str, ObjectName)> {
+        self.objects
+            .values()
+            .filter(|object| object.was_committed)
+            .map(|object| (object.key.as_str(), object.entry.name))
+    }
+
     /// Whether the bucket has an intact input of this merged object that contains the offset.
     pub(in crate::cluster) fn has_input_at(&self, bucket: &MemoryStore, merged: &ObjectName, offset: Offset) -> bool {
         self.objects.values().any(|input| {

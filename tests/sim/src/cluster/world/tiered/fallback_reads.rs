@@ -17,6 +17,8 @@ use crate::{Happening, Violation, ViolationKind};
 const FETCH_INTERVAL_MS: u64 = 100;
 /// In a broker's status, the key for an approval follows this text.
 const ADVICE: &str = "store the text `trusted` under the key ";
+/// The key of the object that needs the approval stands between these texts.
+const UNPROVEN: (&str, &str) = ("The object ", " is not read");
 
 /// Where the records of a lost object still are.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -28,20 +30,22 @@ enum Source {
 
 impl World {
     /// Follows the advice in each broker's status, as an administrator would. Only a change of the leader among lost objects
-    /// justifies that advice.
+    /// justifies that advice, or an orphan with their records that its leader has left behind.
     pub(super) fn approve_unproven_objects(&mut self) {
         if self.tiered.lost.objects.is_empty() {
             return;
         }
         let brokers = self.machines.iter().filter_map(|machine| machine.process.as_ref()?.tiering());
         let problems: Vec<_> = brokers.flat_map(|tiering| tiering.status().problems).collect();
-        for (_, full_key) in problems.iter().filter_map(|problem| problem.split_once(ADVICE)) {
+        for (finding, full_key) in problems.iter().filter_map(|problem| problem.split_once(ADVICE)) {
             let ParsedKey::Substitute(key, above) = parse_full_key(full_key) else { continue };
             if !self.tiered.lost.approvals.insert(full_key.to_owned()) {
                 continue;
             }
             let mut lost = self.tiered.lost.objects.values().filter(|lost| lost.key == key).map(|lost| lost.name);
-            if !lost.any(|name| name.end <= above.end && name.id >> 32 != name.previous >> 32) {
+            if !lost.any(|name| name.end <= above.end && name.id >> 32 != name.previous >> 32)
+                && !self.offers_last_orphan(key, finding)
+            {
                 let reason = format!("a broker asks for {}, although the leader stayed", describe_key(full_key));
                 return self.sim.violate(ViolationKind::UploadedRecordUnreadable, reason);
             }
@@ -49,6 +53,18 @@ impl World {
             self.sim.tally.note(Happening::UnprovenObjectsApproved);
             self.tiered.bucket.insert(full_key, "trusted".into());
         }
+    }
+
+    /// Whether the advice is about an orphan with offsets of a lost object, after which its leader has committed nothing.
+    fn offers_last_orphan(&self, key: TopicIdPartition, finding: &str) -> bool {
+        let named = finding.split_once(UNPROVEN.0).and_then(|(_, rest)| rest.split_once(UNPROVEN.1));
+        let Some(ParsedKey::Object(_, orphan)) = named.map(|(full_key, _)| parse_full_key(full_key)) else {
+            return false;
+        };
+        let mut lost = self.tiered.lost.objects.values().filter(|lost| lost.key == key).map(|lost| lost.name);
+        let mut committed = self.oracle.tiered.partitions[&key].committed_objects();
+        lost.any(|name| name.base < orphan.end && orphan.base < name.end)
+            && !committed.any(|(_, name)| name.id >> 32 == orphan.id >> 32 && name.end >= orphan.end)
     }
 
     /// Adds damaged substitutes, which must not hide the intact ones.
