@@ -6,6 +6,7 @@
 //! demands of producers.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -146,11 +147,10 @@ impl World {
         });
         self.run_until(self.sim.now + DELETION_ROUND_MS);
         for (key, state) in self.tiered_states() {
-            // A substitute may belong to an object that the restored metadata lacks, so only the adoption makes it readable.
-            if state.objects.is_some_and(|objects| self.was_live(key, objects.head.name.id))
-                && !self.has_lost_objects(key)
-            {
-                self.read_original_records(key, state.tiered_end())?;
+            if state.objects.is_some_and(|objects| self.was_live(key, objects.head.name.id)) {
+                // The proof of a substitute may need an object that the restored metadata lacks, and then comes with the adoption.
+                let end = state.tiered_end();
+                self.read_original_records(key, self.end_of_losses_below(key, end)..end)?;
             }
         }
         Ok(())
@@ -178,15 +178,15 @@ impl World {
         }
         self.run_until(self.sim.now + DELETION_ROUND_MS);
         for (key, original) in promised {
-            self.read_original_records(key, original.tiered_end())?;
+            self.read_original_records(key, 0..original.tiered_end())?;
             self.check_adopted_state(key, &original, &before)?;
         }
         Ok(())
     }
 
-    /// Fetches the records below `end` that the original has uploaded, and that neither cluster has deleted.
-    fn read_original_records(&mut self, key: TopicIdPartition, end: Offset) -> Result<(), Violation> {
-        let (mut position, mut deadline) = (0, self.sim.now + STEP_TIMEOUT_MS);
+    /// Fetches the records at these offsets that the original has uploaded, and that neither cluster has deleted.
+    fn read_original_records(&mut self, key: TopicIdPartition, offsets: Range<Offset>) -> Result<(), Violation> {
+        let (Range { start: mut position, end }, mut deadline) = (offsets, self.sim.now + STEP_TIMEOUT_MS);
         loop {
             let log_start = self.newest_image.bucket_state(key).map_or(0, |state| state.log_start.0);
             let from = self.complete_from(key).max(log_start).max(position);

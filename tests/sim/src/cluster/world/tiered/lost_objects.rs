@@ -137,6 +137,12 @@ impl World {
         self.live_losses().any(|(_, lost)| lost.key == key)
     }
 
+    /// The end of the partition's last lost object that begins below `end`, or 0.
+    pub(super) fn end_of_losses_below(&self, key: TopicIdPartition, end: Offset) -> Offset {
+        let losses = self.live_losses().filter(|(_, lost)| lost.key == key && lost.name.base < end);
+        losses.map(|(_, lost)| lost.name.end).max().unwrap_or(0)
+    }
+
     /// Runs between the end of the faults and the checks of the recovery.
     pub(in crate::cluster) fn outlast_lost_objects(&mut self) {
         if self.tiered.lost.objects.is_empty() {
