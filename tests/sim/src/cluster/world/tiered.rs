@@ -140,7 +140,9 @@ impl World {
                 ParsedKey::Probe | ParsedKey::Unknown => {}
             },
             StoreEvent::FooterReadSent(full_key) => {
-                self.tiered.lost.footer_reads.insert((id, full_key.clone()), now);
+                if !self.oracle.tiered.lost.contains(full_key) && self.tiered.bucket.object(full_key).is_some() {
+                    self.tiered.lost.footer_reads.insert((id, full_key.clone()), now);
+                }
             }
             StoreEvent::DeleteSent(keys) => {
                 let outcome = self.oracle.tiered.delete_sent(keys, &self.tiered.bucket, now, &mut self.sim.tally);

@@ -35,6 +35,9 @@ struct Holder {
     /// A loss of power or of the volume changes it, and may have destroyed the copy.
     boot_id: String,
     offsets: Range<Offset>,
+    /// The broker's metadata was late, and the replica may have moved away before the upload. The new replica has then copied the
+    /// records, so the broker may delete its directory without a check.
+    may_have_left: bool,
 }
 
 #[derive(Debug)]
@@ -42,6 +45,7 @@ pub(super) struct LostObject {
     pub(super) key: TopicIdPartition,
     pub(super) name: ObjectName,
     content: Bytes,
+    lost_at: u64,
     holders: Vec<Holder>,
 }
 
@@ -51,7 +55,7 @@ pub(super) struct LostObjects {
     pub(super) objects: BTreeMap<String, LostObject>,
     /// The full keys under which an administrator has approved unproven objects.
     pub(super) approvals: BTreeSet<String>,
-    /// When each broker last asked for the footer of each object.
+    /// When each broker last asked for the footer of each object, while that object was intact.
     pub(super) footer_reads: BTreeMap<(usize, String), u64>,
 }
 
@@ -91,22 +95,27 @@ impl World {
                 }
                 _ => drop(self.tiered.bucket.remove(&full_key)),
             }
-            let holders = self.find_holders(key, &full_key, &name);
+            let holders = self.find_holders(key, &name);
             self.sim.trace(|| format!("store: {} is lost permanently; {holders:?}", describe_key(&full_key)));
             self.sim.tally.note(Happening::ObjectLost);
             self.oracle.tiered.lost.insert(full_key.clone());
-            self.tiered.lost.objects.insert(full_key, LostObject { key, name, content, holders });
+            self.tiered
+                .lost
+                .objects
+                .insert(full_key, LostObject { key, name, content, lost_at: self.sim.now, holders });
         }
     }
 
-    fn find_holders(&self, key: TopicIdPartition, full_key: &str, name: &ObjectName) -> Vec<Holder> {
+    fn find_holders(&self, key: TopicIdPartition, name: &ObjectName) -> Vec<Holder> {
         let holder = |id: usize| {
             let facts = self.tiered_facts(id, key)?;
-            let read_at = self.tiered.lost.footer_reads.get(&(id, full_key.to_owned()));
-            let is_confirmed = read_at.is_some_and(|read_at| self.sim.now < read_at + CONFIRMATION_MS);
-            let offsets = facts.local_start.0.max(name.base)..facts.last_stable_offset.min(name.end);
+            // The records before a range that a backfill has yet to copy may lack the markers of their transactions.
+            let start = facts.reader.damage().iter().fold(facts.local_start.0, |start, one| start.max(one.offsets.end));
+            let knows_object = (facts.state.generation, facts.state.tiered_end()) > (name.generation, name.base);
+            let may_have_left = !knows_object && self.tiered.moved_away.contains(&(id, key));
+            let offsets = start.max(name.base)..facts.last_stable_offset.min(name.end);
             let boot_id = self.machines[id].boot_id.clone();
-            (!is_confirmed && !offsets.is_empty()).then_some(Holder { id, boot_id, offsets })
+            (!offsets.is_empty()).then_some(Holder { id, boot_id, offsets, may_have_left })
         };
         (0..self.machines.len()).filter_map(holder).collect()
     }
@@ -114,9 +123,9 @@ impl World {
     /// A loss of power may have destroyed a copy. What the replica still has afterwards, it has to keep like any other copy.
     pub(super) fn note_restarted_holders(&mut self) {
         let mut objects = std::mem::take(&mut self.tiered.lost.objects);
-        for (full_key, lost) in &mut objects {
+        for lost in objects.values_mut() {
             for holder in lost.holders.iter_mut().filter(|one| self.machines[one.id].boot_id != one.boot_id) {
-                let current = self.find_holders(lost.key, full_key, &lost.name);
+                let current = self.find_holders(lost.key, &lost.name);
                 if let Some(current) = current.into_iter().find(|current| current.id == holder.id) {
                     *holder = current;
                 }
@@ -179,17 +188,23 @@ impl World {
 
     fn check_last_copies(&self, lost: &LostObject, tally: &mut Tally) -> Result<(), Violation> {
         let LostObject { key, ref holders, .. } = *lost;
-        for Holder { id, boot_id, offsets } in holders {
+        for Holder { id, boot_id, offsets, may_have_left } in holders {
             let missing =
                 self.oracle.tiered.partitions[&key].records_without_substitute(&self.tiered.bucket, offsets.clone());
-            let Some(offset) = missing.into_iter().find(|offset| !self.is_within_local_retention(*id, key, *offset))
-            else {
+            let confirmed = self.confirmed_offsets(*id, lost);
+            let is_due = |offset: &Offset| {
+                !confirmed.iter().any(|range| range.contains(offset))
+                    && !self.is_within_local_retention(*id, key, *offset)
+            };
+            let Some(offset) = missing.into_iter().find(is_due) else {
                 tally.note(Happening::LastCopyChecked);
                 continue;
             };
             // Another fault may have destroyed the copy, or the log may have diverged from the chain.
-            let may_be_gone =
-                self.machines[*id].boot_id != *boot_id || self.was_ever_damaged(*id, key) || self.is_beyond_budget(key);
+            let may_be_gone = (*may_have_left && !self.may_store(*id, key, offset))
+                || self.machines[*id].boot_id != *boot_id
+                || self.was_ever_damaged(*id, key)
+                || self.is_beyond_budget(key);
             // A replica of a compacted topic may have other batches than the lost object, and then only keeps them.
             if !(may_be_gone || (self.oracle.records.is_compacted(key) && self.may_store(*id, key, offset))) {
                 let reason = format!("broker {id} had offset {offset}, which it has neither kept nor uploaded again");
@@ -198,6 +213,17 @@ impl World {
             tally.note(Happening::LastCopyExcused);
         }
         Ok(())
+    }
+
+    /// The offsets of the committed objects that the broker has found intact just before the loss, or later. These include the inputs
+    /// of a lost merged object, which a broker checks until it learns of the merge.
+    fn confirmed_offsets(&self, id: usize, lost: &LostObject) -> Vec<Range<Offset>> {
+        let is_confirmed = |(full_key, name): &(&str, ObjectName)| {
+            let read_at = self.tiered.lost.footer_reads.get(&(id, (*full_key).to_owned()));
+            name.generation == lost.name.generation && read_at.is_some_and(|at| lost.lost_at < at + CONFIRMATION_MS)
+        };
+        let objects = self.oracle.tiered.partitions[&lost.key].committed_objects();
+        objects.filter(is_confirmed).map(|(_, name)| name.base..name.end).collect()
     }
 
     /// Whether the broker's replica has the offset, or its volume has the directory of a moved replica.
