@@ -57,11 +57,6 @@ impl Log {
         });
         self.shared.damage.add(&self.shared.directory, damage.collect());
         self.shared.start.store(offset, Ordering::Release);
-        if self.removals.stored.is_none() && self.first_dirty_offset <= start {
-            // A restart of the log has set this offset, and no pass. It would make the copied records count as compacted.
-            self.first_dirty_offset = 0;
-            self.assume_removals_in_clean_part();
-        }
         // The repair looks for the damage after this event, and ignores ranges below the local start.
         self.cache.count_damage_event();
         // Cancels a deletion that has begun.

@@ -438,7 +438,8 @@ impl Log {
     pub(super) fn start_empty_at(&mut self, offset: Offset, now_ms: Timestamp) -> Result<(), LogError> {
         self.replace_all_segments(offset, now_ms)?;
         self.recovery_point = offset;
-        self.first_dirty_offset = offset;
+        // Any other value would mean that a pass has run, and that the log may have gaps.
+        self.first_dirty_offset = 0;
         self.shared.written_end.store(offset, Ordering::Release);
         self.shared.end.store(offset, Ordering::Release);
         self.shared.start.store(offset, Ordering::Release);

@@ -183,6 +183,15 @@ fn a_log_that_has_restarted_after_uploaded_records_is_patched_by_its_backfill() 
 }
 
 #[test]
+fn a_log_that_has_restarted_does_not_count_as_compacted() {
+    for settings in [settings(), small_settings()] {
+        let (_disk, mut log) = new_log(settings);
+        log.truncate_fully(END, NOW_MS).expect("restarted");
+        assert!(!log.may_have_gaps());
+    }
+}
+
+#[test]
 fn a_log_reclaims_skipped_records_in_a_later_generation_unless_a_deletion_explains_its_start() {
     type Change = fn(&mut Log);
     let skips: [Change; 3] = [
