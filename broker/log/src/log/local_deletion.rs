@@ -71,7 +71,8 @@ impl Log {
     /// after a crash.
     ///
     /// # Errors
-    /// Fails if `offset` is above the log end, if the log is read-only, or on an I/O error.
+    /// Fails if `offset` is above the log end, if the log is read-only, if the volume has no space even for the empty marker of
+    /// skipped records, or on an I/O error.
     pub fn start_local_deletion(
         &mut self,
         offset: Offset,

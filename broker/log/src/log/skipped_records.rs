@@ -6,7 +6,8 @@
 //! take 1,000 for the log start, or its followers would delete the only copies of these records.
 //!
 //! So a log creates the empty file `skipped-in-generation-<number>` before it skips uploaded records, and removes the file before
-//! a real deletion raises its start. The number is part of the name, so that neither step needs space.
+//! a real deletion raises its start. The number is part of the name, so that the marker needs only an inode, which
+//! it may take from the reserve.
 
 use crate::error::LogError;
 use crate::file_names::SKIP_MARKER_PREFIX;
@@ -37,7 +38,8 @@ impl Log {
         Ok(true)
     }
 
-    /// To be called before the local start rises to `offset` because the earlier records are uploaded.
+    /// To be called before the local start rises to `offset` because the earlier records are uploaded. The start must not rise
+    /// after an error, even on a full volume, since the log may never come here again.
     pub(super) fn note_skipped_below(&mut self, offset: Offset) -> Result<(), DiskError> {
         let generation = self.shared.tiered_generation.load(Ordering::Relaxed);
         if self.skipped_in == Some(generation) || !self.shared.follows_remote_record(offset) {
@@ -46,18 +48,9 @@ impl Log {
         let path = self.skip_marker(generation);
         let renamed = self.skipped_in.map(|old| self.disk.rename(&self.skip_marker(old), &path));
         let renamed = renamed.filter(|renamed| !renamed.as_ref().is_err_and(DiskError::is_not_found));
-        match renamed.unwrap_or_else(|| self.disk.open(&path, OpenMode::Create).map(drop)) {
-            Err(error) if error.is_no_space() => {
-                // The deletion frees space, and the next one tries again.
-                tracing::warn!(%error, "disk full; cannot record that the log's earlier records are in the bucket");
-                Ok(())
-            }
-            stored => {
-                stored?;
-                self.skipped_in = Some(generation);
-                self.sync_skip_marker()
-            }
-        }
+        renamed.unwrap_or_else(|| self.disk.open(&path, OpenMode::Create).map(drop))?;
+        self.skipped_in = Some(generation);
+        self.sync_skip_marker()
     }
 
     /// To be called before the local start rises to `offset` because the earlier records are deleted.

@@ -4,7 +4,7 @@
 use std::path::Path;
 
 use odradek_disk::{Disk, Outage, SimulatedDisk};
-use odradek_log::{EpochEntry, LeaderEpochs, Log, LogSettings, ProducerSnapshot, RewriteProgress};
+use odradek_log::{EpochEntry, LeaderEpochs, Log, LogError, LogSettings, ProducerSnapshot, RewriteProgress};
 use odradek_model::{BucketPhase, BucketState, LocalStart, LogStart, Offset, ProducerIdAndEpoch, TieredPhase};
 
 use crate::harness::{
@@ -194,10 +194,11 @@ fn a_log_that_has_restarted_does_not_count_as_compacted() {
 #[test]
 fn a_log_reclaims_skipped_records_in_a_later_generation_unless_a_deletion_explains_its_start() {
     type Change = fn(&mut Log);
-    let skips: [Change; 3] = [
-        |log| delete_locally(log, 20, NOW_MS).expect("deleted"),
-        |log| assert!(log.skip_uploaded_below(20).is_ok()),
-        |log| log.restart_at(20, None, &LeaderEpochs::default(), NOW_MS).expect("restarted"),
+    type Skip = fn(&mut Log) -> Result<(), LogError>;
+    let skips: [Skip; 3] = [
+        |log| delete_locally(log, 20, NOW_MS),
+        |log| log.skip_uploaded_below(20).map(drop),
+        |log| log.restart_at(20, None, &LeaderEpochs::default(), NOW_MS),
     ];
     let expire = |log: &mut Log| {
         log.set_settings(LogSettings { retention_bytes: Some(0), ..small_settings() });
@@ -216,7 +217,11 @@ fn a_log_reclaims_skipped_records_in_a_later_generation_unless_a_deletion_explai
     for (skip, (phase, generation, change, is_short)) in skips.iter().flat_map(|skip| cases.map(|case| (skip, case))) {
         let (disk, mut log) = filled();
         log.reader().set_tiered_generation(1);
-        skip(&mut log);
+        disk.set_inodes(Some(0));
+        assert!(skip(&mut log).is_err_and(|error| error.is_no_space()), "the marker needs an inode");
+        assert_eq!((log.local_start(), log.has_failed()), (LocalStart(0), false));
+        disk.set_inodes(None);
+        skip(&mut log).expect("skipped");
         log.append(produced(END, 0, 0, 1, &[7; 200]), 2, NOW_MS).expect("appended");
         log.reader().set_remote_offsets(None);
         change(&mut log);
