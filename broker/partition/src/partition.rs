@@ -211,6 +211,8 @@ pub struct Partition {
     now: MonotonicTime,
     high_watermark: Offset,
     flush_running: bool,
+    /// Whether a flush was requested during the running one, which may not cover the newest records.
+    is_flush_deferred: bool,
     /// No higher offset may be checkpointed while the running job truncates the log.
     checkpointed_max: Option<Offset>,
     /// Whether [`PartitionEffect::Checkpoint`] was returned for a truncation and is not complete.
@@ -262,6 +264,7 @@ impl Partition {
             now: MonotonicTime(i64::MIN),
             high_watermark,
             flush_running: false,
+            is_flush_deferred: false,
             checkpointed_max: None,
             checkpoint_due: false,
             truncation_checkpoints: 0,
@@ -605,10 +608,10 @@ impl Partition {
     }
 
     /// The flush that [`PartitionEffect::Flush`] requests. `None` if nothing is unflushed, or if a flush is
-    /// running; its completion requests the next one if needed.
+    /// running; its completion then requests the next one, unless it has covered all records.
     pub fn start_flush(&mut self) -> Option<FlushHandle> {
-        let has_unflushed = self.log.log_end_offset() > self.log.recovery_point() || self.log.has_unflushed_segments();
-        if self.flush_running || self.closed.is_some() || !has_unflushed {
+        self.is_flush_deferred = self.flush_running;
+        if self.flush_running || self.closed.is_some() || !self.has_unflushed() {
             return None;
         }
         self.flush_running = true;
@@ -619,12 +622,17 @@ impl Partition {
     /// lost, and only recovery at the next start can tell. After a retriable error the caller flushes again later.
     pub fn complete_flush(&mut self, result: Result<CompletedFlush, FlushError>) -> Vec<PartitionEffect> {
         self.flush_running = false;
+        let is_deferred = std::mem::take(&mut self.is_flush_deferred);
         match result {
             Ok(flush) => {
                 if let Some(log) = self.log.present() {
                     log.record_flush(flush);
                 }
-                self.advance_high_watermark()
+                let mut effects = self.advance_high_watermark();
+                if is_deferred && self.has_unflushed() && !effects.contains(&PartitionEffect::Flush) {
+                    effects.push(PartitionEffect::Flush);
+                }
+                effects
             }
             // With `flush.messages=1`, a later flush would acknowledge the records that this one has found to be lost.
             Err(error) if error.is_retriable() && !(error.is_damage() && self.awaits_flush_to_commit()) => Vec::new(),
@@ -694,6 +702,10 @@ impl Partition {
 
     fn awaits_flush_to_commit(&self) -> bool {
         self.flushes_every_record() && self.log.log_end_offset() > self.log.recovery_point().max(self.high_watermark)
+    }
+
+    fn has_unflushed(&self) -> bool {
+        self.log.log_end_offset() > self.log.recovery_point() || self.log.has_unflushed_segments()
     }
 
     fn is_flush_due(&self) -> bool {

@@ -47,6 +47,7 @@ impl Partition {
             now: self.now,
             high_watermark: self.high_watermark,
             flush_running: self.flush_running,
+            is_flush_deferred: self.is_flush_deferred,
             checkpointed_max: self.checkpointed_max,
             checkpoint_due: self.checkpoint_due,
             truncation_checkpoints: self.truncation_checkpoints,

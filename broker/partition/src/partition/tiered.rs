@@ -28,6 +28,8 @@ impl Partition {
         }
         let generation = |state: &Arc<BucketState>| state.generation;
         self.has_head_epochs &= self.tiered_state().map(generation) == state.as_ref().map(generation);
+        let is_leaving = |state: &Arc<BucketState>| state.phase.is_switching_off();
+        let loses_objects = state.as_ref().is_some_and(is_leaving) && !self.tiered_state().is_some_and(is_leaving);
         self.backup = state.clone().filter(|state| state.phase.is_backup());
         self.tiered_state = match self.backup.as_deref() {
             Some(backup) => Some(Arc::new(BucketState { phase: BucketPhase::Disabled, objects: None, ..*backup })),
@@ -42,8 +44,12 @@ impl Partition {
         // The last stable offset is at least the log start.
         let mut woken = Vec::new();
         self.waits.take_visible(Isolation::ReadCommitted, self.last_stable_offset(), &mut woken);
-        let mut effects = woken.into_iter().map(PartitionEffect::WakeFetch).collect();
+        let mut effects: Vec<_> = woken.into_iter().map(PartitionEffect::WakeFetch).collect();
         self.wake_deletions(&mut effects);
+        if loses_objects {
+            // Until the backfill, this log may be the only copy of uploaded records, which a loss of power must not take.
+            effects.push(PartitionEffect::Flush);
+        }
         effects
     }
 

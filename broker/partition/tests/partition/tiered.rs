@@ -206,6 +206,29 @@ fn a_follower_with_late_metadata_applies_and_reports_its_leaders_log_start() {
 }
 
 #[test]
+fn a_switch_off_flushes_all_records_even_if_an_earlier_flush_is_running() {
+    for (phase, is_flushing) in
+        [TieredPhase::Stopping, TieredPhase::Backfilling].into_iter().flat_map(|phase| [(phase, false), (phase, true)])
+    {
+        // Both records fit into one segment, so nothing else makes a flush due.
+        let mut test = Tiered::new(1);
+        let running = is_flushing.then(|| test.replicas.on(0).start_flush().expect("unflushed records"));
+        test.produce(1);
+        let state = Arc::new(BucketState { phase: BucketPhase::Tiered(phase), generation: 3, ..test.state });
+        let leader = test.replicas.on(0);
+        assert_eq!(leader.set_bucket_state(Some(Arc::clone(&state)), test.epoch), [PartitionEffect::Flush]);
+        if let Some(running) = running {
+            assert!(leader.start_flush().is_none());
+            assert_eq!(leader.complete_flush(running.run()), [PartitionEffect::Flush]);
+        }
+        let flush = leader.start_flush().expect("unflushed records");
+        assert_eq!(leader.complete_flush(flush.run()), []);
+        assert_eq!(leader.recovery_point(), 2);
+        assert_eq!(leader.set_bucket_state(Some(state), test.epoch), [], "one flush is enough");
+    }
+}
+
+#[test]
 fn a_backup_allows_no_deletion_and_delays_no_election() {
     let mut test = Tiered::new(10);
     test.state.phase = BucketPhase::Backup(BackupPhase::Uploading);

@@ -74,11 +74,7 @@ impl Replica {
         });
         // Admits the replica to that list, which the change then makes it join.
         self.worklists.leave(PeriodicTask::Tiering);
-        let is_leaving = |state: &Arc<BucketState>| state.phase.is_switching_off();
-        let loses_objects = state.as_ref().is_some_and(is_leaving) && !partition.bucket_state().is_some_and(is_leaving);
-        let mut effects = partition.set_bucket_state(state, leader_epoch);
-        // Until the backfill, this log may be the only copy of uploaded records, which a loss of power must not take.
-        effects.extend(loses_objects.then_some(PartitionEffect::Flush));
+        let effects = partition.set_bucket_state(state, leader_epoch);
         self.release(partition);
         self.execute(effects);
     }
