@@ -14,11 +14,12 @@ use std::ops::Range;
 use odradek_log::LeaderEpochs;
 use odradek_model::{BucketState, ObjectEntry, ObjectName, Offset, TopicIdPartition};
 use odradek_tiering::Footer;
-use odradek_tiering::keys::{ParsedKey, object_key, parse_key, substitute_prefix};
+use odradek_tiering::keys::{ParsedKey, object_key, substitute_prefix};
 use odradek_tiering::substitute::{SUBSTITUTE_EPOCH, is_substitute};
 
 use crate::bucket::{Bucket, RemoteError};
 use crate::chain;
+use crate::key_range::KeyRange;
 use crate::known_fallbacks::contains;
 use crate::membership::{Membership, list_objects};
 
@@ -116,21 +117,18 @@ impl<'a> Search<'a> {
     async fn list_substitutes(&self) -> Result<Vec<Candidate>, RemoteError> {
         let (generation, end) = (self.state.generation, self.offset.saturating_add(1));
         let lowest = ObjectName { generation, end, leader_epoch: SUBSTITUTE_EPOCH, ..ObjectName::default() };
-        let (prefix, mut after) = (substitute_prefix(self.key, generation), object_key(self.key, &lowest));
-        let (mut candidates, mut listed_keys) = (Vec::new(), 0);
-        while listed_keys < MAX_LISTED_KEYS {
-            let page = self.bucket.list(&prefix, Some(&after)).await?;
-            let Some(last) = page.last() else { break };
-            (after, listed_keys) = (last.key.clone(), listed_keys + page.len());
-            for listed in page {
-                if let ParsedKey::Substitute(_, name) = parse_key(&listed.key)
-                    && contains(&name, self.offset)
-                    && name.end <= self.state.tiered_end()
-                {
-                    candidates.push((name, listed.size));
-                }
+        let (prefix, after) = (substitute_prefix(self.key, generation), object_key(self.key, &lowest));
+        let keys = KeyRange { prefix: &prefix, after, before: None, max_keys: MAX_LISTED_KEYS, has_retries: false };
+        let mut candidates = Vec::new();
+        let add = |parsed, size| {
+            if let ParsedKey::Substitute(_, name) = parsed
+                && contains(&name, self.offset)
+                && name.end <= self.state.tiered_end()
+            {
+                candidates.push((name, size));
             }
-        }
+        };
+        keys.visit(self.bucket, add).await?;
         candidates.sort_by_key(|(name, _)| Reverse(name.end));
         Ok(candidates)
     }

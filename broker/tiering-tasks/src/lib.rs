@@ -18,6 +18,7 @@ mod footer_cache;
 mod format_check;
 mod inquiry;
 mod job_queue;
+mod key_range;
 mod known_fallbacks;
 mod log_reads;
 mod membership;

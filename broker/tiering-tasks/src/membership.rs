@@ -8,12 +8,13 @@
 use std::collections::VecDeque;
 
 use odradek_model::{BucketState, ObjectEntry, ObjectName, Offset, TieredObjects, TopicIdPartition};
-use odradek_tiering::keys::{ParsedKey, object_key, parse_key, partition_prefix};
+use odradek_tiering::keys::{ParsedKey, object_key, partition_prefix};
 use odradek_tiering::substitute::is_substitute;
 use odradek_tiering::uploader::ProvenUploaders;
 
 use crate::bucket::{Bucket, RemoteError};
 use crate::chain;
+use crate::key_range::KeyRange;
 
 /// A lookup crosses at most this number of holes, each with about ten requests. A chain of a million objects has five levels of
 /// lists, and one run of lost objects leaves at most one hole in each.
@@ -120,24 +121,20 @@ pub(crate) async fn list_objects(
     let (mut span, mut listed_keys) = (256_i64, 0);
     while end > 0 && listed_keys < MIN_LISTED_KEYS {
         let start = end.saturating_sub(span).max(0);
-        let (mut after, last, mut in_range) = (key_before(start), key_before(end), VecDeque::new());
-        while after < last {
-            let mut page = bucket.list(&prefix, Some(&after)).await?;
-            for listed in page.iter().take_while(|listed| listed.key < last) {
-                listed_keys += 1;
-                if let ParsedKey::Object(_, name) = parse_key(&listed.key)
-                    && offset < name.end
-                    && name.end <= state.tiered_end()
-                {
-                    if found.len() + in_range.len() == MAX_CANDIDATES {
-                        in_range.pop_front();
-                    }
-                    in_range.push_back((name, listed.size));
+        let (after, before, mut in_range) = (key_before(start), Some(key_before(end)), VecDeque::new());
+        let keys = KeyRange { prefix: &prefix, after, before, max_keys: usize::MAX, has_retries: false };
+        let add = |parsed, size| {
+            if let ParsedKey::Object(_, name) = parsed
+                && offset < name.end
+                && name.end <= state.tiered_end()
+            {
+                if found.len() + in_range.len() == MAX_CANDIDATES {
+                    in_range.pop_front();
                 }
+                in_range.push_back((name, size));
             }
-            let Some(listed) = page.pop() else { break };
-            after = listed.key;
-        }
+        };
+        listed_keys += keys.visit(bucket, add).await?;
         found.extend(in_range);
         (end, span) = (start, span.saturating_mul(16));
     }

@@ -7,13 +7,14 @@ use std::ops::Range;
 
 use bytes::Bytes;
 use odradek_model::{ObjectEntry, ObjectName, Offset, TopicIdPartition};
-use odradek_tiering::keys::{ParsedKey, object_key, parse_key, partition_prefix, substitute_prefix};
+use odradek_tiering::keys::{ParsedKey, object_key, partition_prefix, substitute_prefix};
 use odradek_tiering::substitute::SUBSTITUTE_EPOCH;
 
 use super::{Checked, PartitionChain, Walk};
 use crate::bucket::{Bucket, RemoteError};
 use crate::chain::{self, GIVEN_UP_TEXT, UnusableList};
 use crate::fallback::{self, TRUSTED_TEXT};
+use crate::key_range::KeyRange;
 
 /// The target stores this text for a damaged object that substitutes replace, because its key links the objects before and after it.
 const REPLACED_TEXT: &str = "replaced";
@@ -211,26 +212,22 @@ pub(super) async fn list_names(
     let [first, last] =
         [offsets.start, offsets.end].map(|base| ObjectName { generation, base, ..ObjectName::default() });
     let substitute = ObjectName { base: 0, end: offsets.start + 1, leader_epoch: SUBSTITUTE_EPOCH, ..first };
-    for (prefix, first, last) in [
+    for (prefix, first, before) in [
         (partition_prefix(key), first, Some(object_key(key, &last))),
         (substitute_prefix(key, generation), substitute, None),
     ] {
-        let (mut after, mut listed_keys) = (object_key(key, &first), 0);
-        while listed_keys < MAX_LISTED_KEYS && last.as_ref().is_none_or(|last| after < *last) {
-            let mut page = bucket.with_retries(|| bucket.list(&prefix, Some(&after))).await?;
-            listed_keys += page.len();
-            for listed in &page {
-                if let ParsedKey::Object(_, name) | ParsedKey::Substitute(_, name) = parse_key(&listed.key)
-                    && name.generation == generation
-                    && name.base < offsets.end
-                    && name.end > offsets.start
-                {
-                    names.push(name);
-                }
+        let after = object_key(key, &first);
+        let keys = KeyRange { prefix: &prefix, after, before, max_keys: MAX_LISTED_KEYS, has_retries: true };
+        let add = |parsed, _| {
+            if let ParsedKey::Object(_, name) | ParsedKey::Substitute(_, name) = parsed
+                && name.generation == generation
+                && name.base < offsets.end
+                && name.end > offsets.start
+            {
+                names.push(name);
             }
-            let Some(listed) = page.pop() else { break };
-            after = listed.key;
-        }
+        };
+        keys.visit(bucket, add).await?;
     }
     Ok(names)
 }
