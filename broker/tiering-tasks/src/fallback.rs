@@ -33,6 +33,12 @@ pub(crate) const TRUSTED_TEXT: &str = "trusted";
 /// The name and the size of an object in a listing.
 type Candidate = (ObjectName, u64);
 
+/// The name under which [`TRUSTED_TEXT`] approves the objects before a hole, given the nearest known object above that hole. As
+/// the name of a substitute, it expires together with the records.
+pub(crate) fn approval_name(above_hole: ObjectName) -> ObjectName {
+    ObjectName { leader_epoch: SUBSTITUTE_EPOCH, ..above_hole }
+}
+
 /// Turns a missing or damaged object into `None`.
 pub(crate) fn if_readable<T>(result: Result<T, RemoteError>) -> Result<Option<T>, RemoteError> {
     match result {
@@ -163,8 +169,7 @@ impl<'a> Search<'a> {
     async fn first_approved(&self, candidates: &[Candidate]) -> Result<Option<Footer>, RemoteError> {
         let Some(ObjectEntry { name: above_hole, .. }) = self.membership.above_hole else { return Ok(None) };
         let Some(footer) = self.first_with_chains_epoch(candidates).await? else { return Ok(None) };
-        // Under the key of a substitute, the approval expires together with the records.
-        let approval = object_key(self.key, &ObjectName { leader_epoch: SUBSTITUTE_EPOCH, ..above_hole });
+        let approval = object_key(self.key, &approval_name(above_hole));
         let text = if_readable(self.bucket.get(&approval, 0..TRUSTED_TEXT.len() as u64).await)?;
         if text.is_some_and(|text| text == TRUSTED_TEXT) {
             self.bucket.fallbacks.insert(self.key, self.state, footer.entry);

@@ -178,8 +178,7 @@ impl Walk<'_> {
             let end = match bucket.with_retries(|| chain::look_up(bucket, key, state, offset)).await? {
                 Ok(entries) => entries.last().map_or(Offset::MAX, |last| last.name.end),
                 Err(UnusableList { owner, group, .. }) => {
-                    let approval = ObjectName { leader_epoch: SUBSTITUTE_EPOCH, ..group.name };
-                    self.store_text(partition.key, approval, TRUSTED_TEXT).await?;
+                    self.store_text(partition.key, fallback::approval_name(group.name), TRUSTED_TEXT).await?;
                     owner.end
                 }
             };
