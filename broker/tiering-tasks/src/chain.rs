@@ -32,6 +32,15 @@ const MAX_KEYS_AFTER_PREDECESSOR: usize = 10_000;
 /// gets that large, or with the magic number of the footer.
 pub(crate) const GIVEN_UP_TEXT: &str = "lost";
 
+/// Turns a missing or damaged object into `None`.
+pub(crate) fn if_readable<T>(result: Result<T, RemoteError>) -> Result<Option<T>, RemoteError> {
+    match result {
+        Ok(value) => Ok(Some(value)),
+        Err(error @ RemoteError::Unavailable(_)) => Err(error),
+        Err(RemoteError::Missing { .. } | RemoteError::Damaged { .. }) => Ok(None),
+    }
+}
+
 /// Reads the whole footer of an object of `size` bytes.
 ///
 /// # Errors

@@ -18,7 +18,7 @@ use odradek_tiering::keys::{ParsedKey, object_key, substitute_prefix};
 use odradek_tiering::substitute::{SUBSTITUTE_EPOCH, is_substitute};
 
 use crate::bucket::{Bucket, RemoteError};
-use crate::chain;
+use crate::chain::{self, if_readable};
 use crate::key_range::KeyRange;
 use crate::known_fallbacks::contains;
 use crate::membership::{Membership, list_objects};
@@ -37,15 +37,6 @@ type Candidate = (ObjectName, u64);
 /// the name of a substitute, it expires together with the records.
 pub(crate) fn approval_name(above_hole: ObjectName) -> ObjectName {
     ObjectName { leader_epoch: SUBSTITUTE_EPOCH, ..above_hole }
-}
-
-/// Turns a missing or damaged object into `None`.
-pub(crate) fn if_readable<T>(result: Result<T, RemoteError>) -> Result<Option<T>, RemoteError> {
-    match result {
-        Ok(value) => Ok(Some(value)),
-        Err(error @ RemoteError::Unavailable(_)) => Err(error),
-        Err(RemoteError::Missing { .. } | RemoteError::Damaged { .. }) => Ok(None),
-    }
 }
 
 /// Finds and remembers a fallback whose block at `offset` is intact. Like all searches here, it fails only if the store is

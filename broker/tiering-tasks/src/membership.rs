@@ -13,7 +13,7 @@ use odradek_tiering::substitute::is_substitute;
 use odradek_tiering::uploader::ProvenUploaders;
 
 use crate::bucket::{Bucket, RemoteError};
-use crate::chain;
+use crate::chain::{self, if_readable};
 use crate::key_range::KeyRange;
 
 /// A lookup crosses at most this number of holes, each with about ten requests. A chain of a million objects has five levels of
@@ -96,9 +96,8 @@ impl<'a> Membership<'a> {
         for (name, size) in list_objects(self.bucket, self.key, self.state, offset, end).await? {
             if name.end <= end && self.uploaders.proves(&name) {
                 self.uploaders.add(&name);
-                match chain::read_footer(self.bucket, self.key, name, size).await {
-                    Err(RemoteError::Missing { .. } | RemoteError::Damaged { .. }) => {}
-                    result => return result.map(|footer| Some(footer.entry)),
+                if let Some(footer) = if_readable(chain::read_footer(self.bucket, self.key, name, size).await)? {
+                    return Ok(Some(footer.entry));
                 }
             }
         }

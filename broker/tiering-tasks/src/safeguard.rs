@@ -170,7 +170,7 @@ impl Safeguard {
     /// Verifies a substitute, and reports it if it is unreadable too.
     async fn is_intact(&self, request: &SecureRequest, entry: &ObjectEntry, from: Offset) -> Result<bool, RemoteError> {
         let verified = self.verify(request, entry, from).await;
-        Ok(fallback::if_readable(verified.inspect_err(|error| self.bucket.report_unreadable(error)))?.is_some())
+        Ok(chain::if_readable(verified.inspect_err(|error| self.bucket.report_unreadable(error)))?.is_some())
     }
 
     /// Finds or uploads a substitute for `offset`, and returns its end. Otherwise fails with `error`, which describes the loss.

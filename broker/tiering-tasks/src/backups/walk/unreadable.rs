@@ -94,7 +94,7 @@ impl Walk<'_> {
     ) -> Result<(), RemoteError> {
         let (source, key) = (self.source, partition.key);
         let verify = || Box::pin(chain::verify_blocks(source, key, (name, size), name.base..name.end, READ_BYTES));
-        if fallback::if_readable(source.with_retries(verify).await)?.is_none() {
+        if chain::if_readable(source.with_retries(verify).await)?.is_none() {
             self.copy_fallbacks(partition, name.base.max(partition.state.log_start.0)..name.end).await?;
         }
         Ok(())
@@ -120,7 +120,7 @@ impl Walk<'_> {
             }
             if let Some(entry) = found
                 && found != last_copied
-                && fallback::if_readable(Box::pin(self.check_and_copy(partition, &entry)).await)?.is_some()
+                && chain::if_readable(Box::pin(self.check_and_copy(partition, &entry)).await)?.is_some()
             {
                 self.count_object(&entry);
                 holes.extend((copied_end < next).then_some(copied_end..next));

@@ -17,8 +17,8 @@ use odradek_tiering::uploader::Uploader;
 use super::search::{Search, ends_alike};
 use crate::bucket_manager::ManagerError;
 use crate::bucket_manager::requests::Listing;
-use crate::chain;
-use crate::fallback::{self, if_readable};
+use crate::chain::{self, if_readable};
+use crate::fallback;
 
 /// The objects before a lost head whose footers are tried. A reader passes 16 damaged ones, and as many may be orphans.
 const MAX_EARLIER_OBJECTS: usize = 32;

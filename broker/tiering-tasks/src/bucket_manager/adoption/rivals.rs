@@ -12,8 +12,8 @@ use super::search::{Search, ends_alike};
 use crate::bucket::RemoteError;
 use crate::bucket_manager::ManagerError;
 use crate::bucket_manager::requests::Listing;
-use crate::chain;
-use crate::fallback::{self, if_readable};
+use crate::chain::{self, if_readable};
+use crate::fallback;
 
 /// One read takes at most this many bytes, which is enough for a whole merged object.
 const READ_BYTES: usize = MAX_MERGED_BYTES as usize;
