@@ -33,6 +33,14 @@ pub(crate) const TRUSTED_TEXT: &str = "trusted";
 /// The name and the size of an object in a listing.
 type Candidate = (ObjectName, u64);
 
+/// The result of a [`search`].
+pub(crate) enum Found {
+    Fallback(ObjectEntry),
+    /// An object needs the approval of a person. The text says how to give it.
+    Unproven(String),
+    Nothing,
+}
+
 /// The name under which [`TRUSTED_TEXT`] approves the objects before a hole, given the nearest known object above that hole. As
 /// the name of a substitute, it expires together with the records.
 pub(crate) fn approval_name(above_hole: ObjectName) -> ObjectName {
@@ -47,6 +55,19 @@ pub(crate) async fn find(
     state: &BucketState,
     offset: Offset,
 ) -> Result<Option<ObjectEntry>, RemoteError> {
+    Ok(match search(bucket, key, state, offset).await? {
+        Found::Fallback(entry) => Some(entry),
+        Found::Unproven(_) | Found::Nothing => None,
+    })
+}
+
+/// As [`find`], but also tells whether an approval would help.
+pub(crate) async fn search(
+    bucket: &Bucket,
+    key: TopicIdPartition,
+    state: &BucketState,
+    offset: Offset,
+) -> Result<Found, RemoteError> {
     let mut search = Search::new(bucket, key, state, offset);
     let mut candidates = search.list_substitutes().await?;
     // A restore copies a substitute only as a whole.
@@ -55,10 +76,10 @@ pub(crate) async fn find(
         candidates.extend(list_objects(bucket, key, state, offset, offset + 1).await?);
         found = Box::pin(search.first_proven(&candidates, offset..offset + 1)).await?;
         if found.is_none() {
-            found = Box::pin(search.first_approved(&candidates)).await?;
+            return Box::pin(search.first_approved(&candidates)).await;
         }
     }
-    Ok(found.map(|footer| footer.entry))
+    Ok(found.map_or(Found::Nothing, |footer| Found::Fallback(footer.entry)))
 }
 
 /// Finds and remembers a proven object that is no substitute, and is intact as a whole.
@@ -157,14 +178,14 @@ impl<'a> Search<'a> {
 
     /// Finds and remembers a candidate that a hole separates from the proven objects, if a person has approved that. Otherwise
     /// reports how to approve it.
-    async fn first_approved(&self, candidates: &[Candidate]) -> Result<Option<Footer>, RemoteError> {
-        let Some(ObjectEntry { name: above_hole, .. }) = self.membership.above_hole else { return Ok(None) };
-        let Some(footer) = self.first_with_chains_epoch(candidates).await? else { return Ok(None) };
+    async fn first_approved(&self, candidates: &[Candidate]) -> Result<Found, RemoteError> {
+        let Some(ObjectEntry { name: above_hole, .. }) = self.membership.above_hole else { return Ok(Found::Nothing) };
+        let Some(footer) = self.first_with_chains_epoch(candidates).await? else { return Ok(Found::Nothing) };
         let approval = object_key(self.key, &approval_name(above_hole));
         let text = if_readable(self.bucket.get(&approval, 0..TRUSTED_TEXT.len() as u64).await)?;
         if text.is_some_and(|text| text == TRUSTED_TEXT) {
             self.bucket.fallbacks.insert(self.key, self.state, footer.entry);
-            return Ok(Some(footer));
+            return Ok(Found::Fallback(footer.entry));
         }
         let (object, approval) =
             (self.bucket.full_key(&object_key(self.key, &footer.entry.name)), self.bucket.full_key(&approval));
@@ -173,8 +194,8 @@ impl<'a> Search<'a> {
              lost. Restore them. Or, if no copy of this cluster and no cluster on restored volumes has ever used this \
              bucket, store the text `{TRUSTED_TEXT}` under the key {approval}"
         );
-        self.bucket.report_unproven(&approval, sentence);
-        Ok(None)
+        self.bucket.report_unproven(&approval, sentence.clone());
+        Ok(Found::Unproven(sentence))
     }
 
     /// A candidate that has the chain's records unless another cluster has written it. An ordinary object may be an orphan, so

@@ -60,6 +60,20 @@ async fn a_restore_loses_exactly_the_offsets_that_the_source_cannot_read() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn the_loss_of_objects_without_a_proof_names_the_key_of_their_approval() {
+    let source = Source::new("t", BucketPhase::Tiered(TieredPhase::Active));
+    for object in 3..8 {
+        source.store.remove(&source.path("old", object));
+    }
+    source.substitute(7, 0);
+    let losses = source.verify("old").await.unwrap().losses;
+    assert_eq!(offsets(&losses), [(10, 70)]);
+    let (_, key) = losses[0].reason.split_once("`trusted` under the key ").unwrap();
+    source.store.insert(key, Bytes::from("trusted"));
+    assert_eq!(offsets(&source.verify("old").await.unwrap().losses), [(30, 70)]);
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_copy_within_the_store_includes_the_substitute_for_a_damaged_block() {
     let (source, url) = (Source::new("t", BucketPhase::Tiered(TieredPhase::Active)), "s3://bucket".parse().unwrap());
     source.flip(&source.path("old", 3), 30);

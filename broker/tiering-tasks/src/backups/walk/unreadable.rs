@@ -13,7 +13,7 @@ use odradek_tiering::substitute::SUBSTITUTE_EPOCH;
 use super::{Checked, PartitionChain, Walk};
 use crate::bucket::{Bucket, RemoteError};
 use crate::chain::{self, GIVEN_UP_TEXT, UnusableList};
-use crate::fallback::{self, TRUSTED_TEXT};
+use crate::fallback::{self, Found, TRUSTED_TEXT};
 use crate::key_range::KeyRange;
 
 /// The target stores this text for a damaged object that substitutes replace, because its key links the objects before and after it.
@@ -22,6 +22,13 @@ const REPLACED_TEXT: &str = "replaced";
 const MAX_LISTED_KEYS: usize = 1000;
 /// The size of one read of blocks that are only checked. A larger block is read alone.
 const READ_BYTES: usize = 256 << 10;
+
+/// The offsets for which a walk has found no fallback.
+struct Uncovered {
+    holes: Vec<Range<Offset>>,
+    /// How a person can approve the first object that only lacks a proof.
+    advice: Option<String>,
+}
 
 impl Walk<'_> {
     /// Handles an offset to which no readable list leads. The result ends above that offset.
@@ -39,10 +46,8 @@ impl Walk<'_> {
         if name.base <= offset {
             return self.visit_unreadable(partition, name, offset, error).await;
         }
-        let (key, holes) = (partition.key, self.copy_fallbacks(partition, offset..name.base).await?);
-        let prefix = source.full_key(&partition_prefix(key));
-        let mut sentences = source.stats().unreadable.into_iter();
-        let advice = sentences.find(|sentence| sentence.contains(TRUSTED_TEXT) && sentence.contains(&prefix));
+        let (key, Uncovered { holes, advice }) =
+            (partition.key, self.copy_fallbacks(partition, offset..name.base).await?);
         let advice = advice.map(|sentence| format!(". {sentence}")).unwrap_or_default();
         let defect = format!("no readable list leads to these offsets, since {error}{advice}");
         for hole in holes {
@@ -69,7 +74,7 @@ impl Walk<'_> {
         if matches!(error, RemoteError::Unavailable(_)) {
             return Err(error);
         }
-        let holes = self.copy_fallbacks(partition, from.max(partition.state.log_start.0)..name.end).await?;
+        let holes = self.copy_fallbacks(partition, from.max(partition.state.log_start.0)..name.end).await?.holes;
         let (defect, is_missing) = (error.to_string(), matches!(error, RemoteError::Missing { .. }));
         if self.carry_over_if_given_up(partition, name, !holes.is_empty()).await? {
             return Ok(Checked::Passed(name.end));
@@ -107,14 +112,19 @@ impl Walk<'_> {
         &self,
         partition: &PartitionChain,
         offsets: Range<Offset>,
-    ) -> Result<Vec<Range<Offset>>, RemoteError> {
+    ) -> Result<Uncovered, RemoteError> {
         let (source, key, state) = (self.source, partition.key, &*partition.state);
         let (mut next, mut copied_end, mut last_copied, mut holes) = (offsets.start, offsets.start, None, Vec::new());
+        let mut advice = None;
         while next < offsets.end && state.phase.is_tiered() {
             let mut found = source.with_retries(|| Box::pin(fallback::find_object(source, key, state, next))).await?;
             let mut next_base = None;
             if found.is_none() {
-                found = source.with_retries(|| Box::pin(fallback::find(source, key, state, next))).await?;
+                match source.with_retries(|| Box::pin(fallback::search(source, key, state, next))).await? {
+                    Found::Fallback(entry) => found = Some(entry),
+                    Found::Unproven(sentence) => advice = advice.or(Some(sentence)),
+                    Found::Nothing => {}
+                }
                 let names = list_names(source, partition, next + 1..offsets.end).await?;
                 next_base = names.iter().map(|name| name.base).filter(|base| *base > next).min();
             }
@@ -129,7 +139,7 @@ impl Walk<'_> {
             next = found.map(|entry| entry.name.end).into_iter().chain(next_base).min().unwrap_or(offsets.end);
         }
         holes.extend((copied_end < offsets.end).then_some(copied_end..offsets.end));
-        Ok(holes)
+        Ok(Uncovered { holes, advice })
     }
 
     /// Returns whether an administrator of the source has given this tiered object up, and does the same in the target.
