@@ -94,6 +94,26 @@ pub(crate) async fn find_object(
     Ok(Box::pin(search.first_proven(&candidates, 0..Offset::MAX)).await?.map(|footer| footer.entry))
 }
 
+/// Finds and remembers the newest proven object that ends within `offsets` or at their end, and is intact as a whole. It looks only
+/// at the last objects of a listing, and at the oldest object.
+pub(crate) async fn find_last_object(
+    bucket: &Bucket,
+    key: TopicIdPartition,
+    state: &BucketState,
+    offsets: Range<Offset>,
+) -> Result<Option<ObjectEntry>, RemoteError> {
+    let mut candidates = list_objects(bucket, key, state, offsets.start, offsets.end).await?;
+    candidates.extend(state.objects.map(|objects| (objects.oldest.name, objects.oldest.size)));
+    candidates.retain(|(name, _)| offsets.contains(&(name.end - 1)));
+    for candidate in candidates {
+        let mut search = Search::new(bucket, key, state, candidate.0.end - 1);
+        if let Some(footer) = Box::pin(search.first_proven(&[candidate], 0..Offset::MAX)).await? {
+            return Ok(Some(footer.entry));
+        }
+    }
+    Ok(None)
+}
+
 /// Finds and remembers a proven substitute that is intact from `offset` on.
 pub(crate) async fn find_substitute(
     bucket: &Bucket,

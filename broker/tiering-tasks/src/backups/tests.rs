@@ -393,6 +393,13 @@ async fn a_backup_keeps_its_newest_unbroken_run() {
         (vec![1, 5], (60, 80), vec![(5, 60)]),
         (vec![7], (5, 70), vec![(70, 80)]),
         (vec![2, 7], (30, 70), vec![(5, 30), (70, 80)]),
+        // No list leads to the older objects, but the leader of the head has uploaded the objects from 3 on.
+        (vec![6, 7], (5, 60), vec![(60, 80)]),
+        (vec![1, 6, 7], (20, 60), vec![(5, 20), (60, 80)]),
+        (vec![4, 5, 6, 7], (5, 40), vec![(40, 80)]),
+        // Only the oldest object has a proof, because the metadata names it.
+        ((3..8).collect(), (5, 10), vec![(10, 80)]),
+        (vec![0, 3, 4, 5, 6, 7], (80, 80), vec![(5, 80)]),
         ((0..8).collect(), (80, 80), vec![(5, 80)]),
     ];
     for (missing, kept, lost) in cases {
@@ -400,16 +407,32 @@ async fn a_backup_keeps_its_newest_unbroken_run() {
         for object in missing {
             source.store.remove(&source.path("old", object));
         }
+        // A copy of the cluster has written other records for the offsets of the head's predecessor.
+        let foreign = ObjectName { id: u64::MAX, previous: 0, ..source.entries[6].name };
+        source.store_object("t", foreign, &ObjectList::new(3), &ProducerSnapshot::default());
         assert_eq!(offsets(&source.verify("old").await.unwrap().losses), lost);
         let state = source.copy(Transfer::Upload, true).await.unwrap().shortened[&source.key];
         assert_eq!((state.log_start.0, state.tiered_end()), kept);
         if let Some(objects) = state.objects {
-            assert_eq!((objects.is_adopted, objects.end_epoch), if kept.1 == 70 { (true, 6) } else { (false, 7) });
+            assert_eq!((objects.is_adopted, Offset::from(objects.end_epoch)), (kept.1 < 80, kept.1 / 10 - 1));
         }
         source.apply(TieredPartitionRecord::new(source.key, &state));
         source.upload_snapshot("new", 1);
         assert_eq!(source.verify("new").await.unwrap().loss_count, 0);
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_backup_without_an_intact_object_after_a_lost_list_continues_its_earlier_run() {
+    let source = Source::new("t", BucketPhase::Backup(BackupPhase::Uploading));
+    for object in [4, 5] {
+        source.store.remove(&source.path("old", object));
+    }
+    for object in [6, 7] {
+        source.flip(&source.path("old", object), 30);
+    }
+    let verified = source.verify("old").await.unwrap();
+    assert_eq!((verified.objects, offsets(&verified.losses)), (4, vec![(40, 80)]));
 }
 
 #[tokio::test(start_paused = true)]

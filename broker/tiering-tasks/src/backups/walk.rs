@@ -31,8 +31,8 @@ use super::Loss;
 use super::parallel::{MAX_PARALLEL, in_parallel};
 use super::window::ReadWindow;
 use crate::bucket::{Bucket, RemoteError};
-use crate::chain;
 use crate::replica_source::producers_of;
+use crate::{chain, fallback};
 
 /// Further losses are only counted. This keeps the report about an emptied bucket below a megabyte.
 const MAX_LOSSES: usize = 1000;
@@ -128,6 +128,8 @@ enum Checked {
     Passed(Offset),
     /// Unreadable offsets of a backup end here, and have this defect.
     Broken(Offset, String),
+    /// The same for offsets to which no readable list leads. Their objects may be intact.
+    Unlisted(Offset, String),
 }
 
 /// The newest unbroken run of intact objects in a backup, as far as the walk has come.
@@ -139,12 +141,14 @@ struct IntactRun {
     defect_before: Option<String>,
     /// The newest defect after the run.
     defect_after: Option<String>,
+    /// The end of the newest offsets after the run to which no readable list leads.
+    unlisted_end: Option<Offset>,
 }
 
 impl IntactRun {
     fn push(&mut self, entry: ObjectEntry) {
         if let Some(defect) = self.defect_after.take() {
-            (self.ends, self.defect_before) = (None, Some(defect));
+            (self.ends, self.defect_before, self.unlisted_end) = (None, Some(defect), None);
         }
         self.ends.get_or_insert((entry, entry)).1 = entry;
     }
@@ -202,6 +206,37 @@ impl<'a> Walk<'a> {
     }
 
     async fn visit_partition(&self, partition: &PartitionChain) -> Result<(), RemoteError> {
+        let mut run = self.visit_chain(partition, partition.state.log_start.0).await?;
+        if let Some(end) = run.unlisted_end {
+            run = Box::pin(self.find_newer_run(partition, run, end)).await?;
+        }
+        if run.defect_before.is_some() || run.defect_after.is_some() {
+            self.shorten_backup(partition, run).await?;
+        }
+        Ok(())
+    }
+
+    /// Looks for a run of a backup after `run`, among the offsets below `end` that no list leads to. Returns `run` if there is none.
+    ///
+    /// If the head and its predecessor are missing, no list leads to any older object. So the newest intact object with a
+    /// [proof](crate::membership) takes the place of the head, and the walk begins again with its list.
+    async fn find_newer_run(
+        &self,
+        partition: &PartitionChain,
+        run: IntactRun,
+        end: Offset,
+    ) -> Result<IntactRun, RemoteError> {
+        let (source, key, old) = (self.source, partition.key, &*partition.state);
+        let start = run.ends.map_or(old.log_start.0, |(_, last)| last.name.end);
+        let find = || Box::pin(fallback::find_last_object(source, key, old, start..end));
+        let Some(head) = source.with_retries(find).await? else { return Ok(run) };
+        let state = BucketState { objects: old.objects.map(|objects| TieredObjects { head, ..objects }), ..*old };
+        let shorter = PartitionChain { topic: partition.topic.clone(), key, state: Arc::new(state) };
+        Ok(IntactRun { defect_after: run.defect_after, ..self.visit_chain(&shorter, start).await? })
+    }
+
+    /// Visits the objects to which the head leads. The outcome already counts the objects below `counted_end`.
+    async fn visit_chain(&self, partition: &PartitionChain, counted_end: Offset) -> Result<IntactRun, RemoteError> {
         let (mut offset, mut run) = (partition.state.log_start.0, IntactRun::default());
         let mut has_unreadable = false;
         while offset < partition.state.tiered_end() {
@@ -209,7 +244,9 @@ impl<'a> Walk<'a> {
                 offset = match checked {
                     Checked::Intact(entry) => {
                         run.push(entry);
-                        self.count_object(&entry);
+                        if entry.name.end > counted_end {
+                            self.count_object(&entry);
+                        }
                         entry.name.end
                     }
                     Checked::Passed(end) => {
@@ -220,16 +257,17 @@ impl<'a> Walk<'a> {
                         run.defect_after = Some(defect);
                         end
                     }
+                    Checked::Unlisted(end, defect) => {
+                        (run.defect_after, run.unlisted_end) = (Some(defect), Some(end));
+                        end
+                    }
                 };
             }
         }
         if has_unreadable {
             Box::pin(self.approve_copies(partition)).await?;
         }
-        if run.defect_before.is_some() || run.defect_after.is_some() {
-            self.shorten_backup(partition, run).await?;
-        }
-        Ok(())
+        Ok(run)
     }
 
     /// Visits the object that contains `offset`, and the following objects of the same list.

@@ -60,7 +60,11 @@ impl Walk<'_> {
                 self.lose_offsets(partition, unknown, &[hole], &defect).await?;
             }
         }
-        Ok(passed(partition, name.base, defect))
+        Ok(if partition.state.phase.is_backup() {
+            Checked::Unlisted(name.base, defect)
+        } else {
+            Checked::Passed(name.base)
+        })
     }
 
     /// Handles the offsets of an unreadable object from `from` on.
@@ -87,7 +91,11 @@ impl Walk<'_> {
         } else if !is_missing {
             self.store_text(partition.key, name, REPLACED_TEXT).await?;
         }
-        Ok(passed(partition, name.end, defect))
+        Ok(if partition.state.phase.is_backup() {
+            Checked::Broken(name.end, defect)
+        } else {
+            Checked::Passed(name.end)
+        })
     }
 
     /// Handles a tiered object of which the walk has read only the footer. Its substitutes or inputs may be there because a block is
@@ -203,11 +211,6 @@ impl Walk<'_> {
         let (bucket, path) = (target.bucket, object_key(target.key(key), &name));
         bucket.with_retries(|| bucket.put(&path, Bytes::from(text))).await
     }
-}
-
-/// The result for unreadable offsets that end at `end`.
-fn passed(partition: &PartitionChain, end: Offset, defect: String) -> Checked {
-    if partition.state.phase.is_backup() { Checked::Broken(end, defect) } else { Checked::Passed(end) }
 }
 
 /// The listed objects that begin within `offsets`, and the substitutes that overlap them.
