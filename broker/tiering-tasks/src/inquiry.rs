@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 //! Searches the other replicas and the bucket for records that a leader lacks, and surveys the replicas during a switch.
+//! A follower also asks here which records its leader still has.
 use std::ops::Range;
 use std::time::Duration;
 
@@ -52,18 +53,32 @@ pub(crate) async fn survey(context: &Context, key: TopicIdPartition, survey: &Su
     let (mut answers, image) = (other_replicas(context, key)?, context.replicas.image());
     let partition = image.partition(key).filter(|partition| partition.partition_epoch == survey.partition_epoch)?;
     answers.retain(|answer| survey.includes(partition, answer.broker));
-    // No log contains this offset, so the replica reads nothing.
-    let request =
-        ReadReplicaRequest { topic_id: key.topic.0, partition: key.partition, offset: -1, verify_only: false };
     // Each partition would wait for the timeout of a broker that is gone.
     for answer in answers.iter_mut().filter(|answer| image.broker(answer.broker).is_some_and(|broker| !broker.fenced)) {
-        let response = context.peers.read_replica(answer.broker, request.clone(), ANSWER_TIMEOUT).await.ok();
+        let response = context.peers.read_replica(answer.broker, offsets_request(key), ANSWER_TIMEOUT).await.ok();
         let current = response.filter(|response| response.tiered_generation >= survey.generation.into());
         // A replica that is being repaired counts like one that is catching up, since it may soon have all of its offsets.
         answer.is_electable &= current.as_ref().is_some_and(|response| response.intact_start <= response.log_start);
         answer.offsets = current.map(|response| response.log_start..response.log_end);
     }
     Some(answers)
+}
+
+/// The offset from which the leader's volume has all records up to `end`. `None` if no leader confirms any such offset.
+pub(crate) async fn ask_leader_for_start(
+    context: &Context,
+    key: TopicIdPartition,
+    generation: u32,
+    end: Offset,
+) -> Option<Offset> {
+    let leader = context.replicas.image().partition(key)?.leader.filter(|leader| *leader != context.replicas.id)?;
+    let response = context.peers.read_replica(leader, offsets_request(key), ANSWER_TIMEOUT).await.ok()?;
+    (response.tiered_generation == i64::from(generation) && response.log_end >= end).then_some(response.intact_start)
+}
+
+/// Asks only for the offsets of a log. No log contains the offset -1, so the replica reads nothing.
+fn offsets_request(key: TopicIdPartition) -> ReadReplicaRequest {
+    ReadReplicaRequest { topic_id: key.topic.0, partition: key.partition, offset: -1, verify_only: false }
 }
 
 /// The other assigned replicas, none of which has answered yet.

@@ -3,8 +3,9 @@
 //!
 //! Just before a replica deletes uploaded segments, it *confirms* their objects with the [safeguard](crate::safeguard). So each
 //! replica finds a lost object by itself, and uploads its records again.
-//! A footer does not show a damaged block, so the leader reads whole objects. The log also stores up to which offset this broker
-//! has seen unreadable objects, and below that offset a follower reads them too.
+//! A footer does not show a damaged block, so a replica reads whole objects, unless it is a follower whose leader still has
+//! their records. The log also stores up to which offset this broker has seen unreadable objects, and below that offset a
+//! follower reads them in any case.
 //!
 //! The broker tries that again after each back-off, which also keeps the alert raised. Local deletion continues once the object
 //! has a substitute, has been restored or given up, or its records have been deleted.
@@ -19,6 +20,7 @@ use odradek_tiering::retention::segments_from;
 
 use super::outcomes::{JobResult, Outcome};
 use super::{Confirmation, Scheduler, Tracked};
+use crate::inquiry::ask_leader_for_start;
 
 /// How long a confirmation stays valid. The deletion normally follows at once, but may have to wait for its turn.
 const CONFIRMATION_EXPIRY_MS: i64 = 60_000;
@@ -92,12 +94,16 @@ impl Scheduler {
             });
             let up_to = last.map_or(wanted, |segment| segment.end.min(wanted));
             let mut request = SecureRequest { offsets: from..up_to, ..facts.secure_request(key) };
-            // One reader for each object is enough, and a filling volume must not wait for the speed of the store.
-            if facts.leader_epoch.is_some() && !self.rules.is_volume_filling {
-                request.verify_end = Offset::MAX;
-            }
+            let (is_leader, is_volume_filling) = (facts.leader_epoch.is_some(), self.rules.is_volume_filling);
             let context = Arc::clone(&self.context);
             self.start(async move {
+                // A filling volume must not wait for the speed of the store.
+                if !is_volume_filling {
+                    // One reader for each object is enough, so a follower relies on the leader for the records that it still has.
+                    let asked = ask_leader_for_start(&context, key, generation, up_to);
+                    let leader_start = if is_leader { None } else { asked.await };
+                    request.verify_end = request.verify_end.max(leader_start.unwrap_or(Offset::MAX));
+                }
                 let end = context.safeguard.secure_prefix(&request).await.min(up_to);
                 let confirmation = Confirmation { generation, end, at: context.replicas.clock.monotonic() };
                 Outcome::of(key, JobResult::Confirmed((end > from).then_some(confirmation)))

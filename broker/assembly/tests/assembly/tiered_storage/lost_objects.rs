@@ -105,19 +105,23 @@ fn with_damaged_block(content: &Bytes) -> Bytes {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_tiered_leader_and_a_moved_replica_find_a_damaged_block_that_no_consumer_has_read() {
-    for moves in [false, true] {
+async fn the_last_tiered_replica_with_the_records_finds_a_damaged_block_that_no_consumer_has_read() {
+    // Broker 0 deletes its copy as the leader, as a moved replica, or as the follower of a leader that has skipped the records.
+    for replicas in [&[0][..], &[1], &[1, 0]] {
         let mut tiered = TieredCluster::three_brokers(&[]).await;
         let keys = upload_three_large_segments(&tiered, &[0]).await;
         tiered.store.rejects_substitutes.store(false, Ordering::Relaxed);
         tiered.store.memory.insert(&keys[1], with_damaged_block(&tiered.store.memory.object(&keys[1]).unwrap()));
-        let reader = usize::from(moves);
-        if moves {
-            tiered.move_to(&[reader]).await;
-        } else {
+        let reader = replicas[0];
+        if reader != 0 {
+            tiered.move_to(replicas).await;
+        }
+        if replicas.contains(&0) {
             tiered.set_topic(&[SHORT_LOCAL_RETENTION]).await;
         }
-        tiered.until_local_start(reader, 240).await;
+        for replica in replicas {
+            tiered.until_local_start(*replica, 240).await;
+        }
         tiered.until_fetch_returns_records(reader, 80).await;
         tiered.assert_readable(reader, 0..240).await;
         tiered.cluster.kill_all().await;
