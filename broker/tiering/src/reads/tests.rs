@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 //! Tests of the read cache with a bucket whose responses arrive in rounds.
+#![allow(clippy::print_stdout, reason = "the figures are read, not only judged")]
 
 use std::collections::VecDeque;
 use std::ops::Range;
@@ -405,6 +406,7 @@ fn a_consumer_of_48_partitions_advances_in_all_of_them_and_loads_each_byte_about
                 world.wait((bytes * SCALE * 1000 / bytes_per_second) as i64);
             }
             let ratio = world.loaded_bytes as f64 / delivered as f64;
+            println!("{account} loads {ratio:.2} times the bytes at {bytes_per_second} bytes a second");
             assert!(ratio <= 1.3, "{account} loads {ratio} times the bytes at {bytes_per_second} bytes a second");
         }
     }

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 //! What brokers upload to the bucket, and what they delete from it.
 use std::collections::BTreeMap;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use anyhow::ensure;
 use bytes::Bytes;
@@ -12,6 +12,7 @@ use odradek_wire::ErrorCode;
 use odradek_wire::messages::{ConfigResourceType, DeleteTopicState, DeleteTopicsRequest};
 
 use super::cluster::{COPY_QUOTA, SHORT_LOCAL_RETENTION, TIERED, TieredCluster, pair_bytes};
+use super::store::Link;
 use super::{LOG_START, TOPIC_SETTINGS, until_offset, value};
 use crate::support::{log_start, now_ms};
 
@@ -232,5 +233,37 @@ async fn the_tiered_copy_quota_holds_uploads_back_until_it_is_raised() {
 
     tiered.set(ConfigResourceType::Broker, "", &[(COPY_QUOTA, "1000000000")]).await;
     tiered.until_local_start(0, 8).await;
+    tiered.cluster.kill_all().await;
+}
+
+/// The simulation checks the same share with tiny objects. This test has objects of 12 MB and the default timeout.
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "waits 80 s for a slow link: make test-all"]
+#[expect(clippy::print_stdout, reason = "the figure is read, not only judged")]
+async fn a_tiered_backlog_uses_most_of_a_link_of_10_megabits() {
+    const BYTES_PER_SECOND: u32 = 1_250_000;
+    // The broker's memory limits an object to 12 batches. Eight such objects need more than the timeout if they share the link.
+    const BATCHES: u32 = 8 * 12;
+    const BATCH_BYTES: u32 = 1_000_000;
+    let settings = [("remote.log.object.bytes", "16777216"), ("remote.log.request.timeout.ms", "60000")];
+    let mut tiered = TieredCluster::three_brokers(&settings).await;
+    tiered.create(&[0], &[]).await;
+    let mut builder = BatchBuilder::new(BatchOptions::default());
+    builder.append(now_ms(), None, Some(vec![7; BATCH_BYTES as usize].as_slice()), &[]);
+    let batch = builder.build();
+    // The last batch does not fit into the eighth object, and so completes it.
+    for offset in 0..=BATCHES {
+        tiered.append_at(offset.into(), batch.clone()).await;
+    }
+    tiered.store.uplink.set(Link::new(BYTES_PER_SECOND)).unwrap();
+    let begun = Instant::now();
+    tiered.set_topic(&[TIERED]).await;
+    for committed in (12..=i64::from(BATCHES)).step_by(12) {
+        tiered.until_replicas(0, |replica| replica.tiered_end >= committed).await;
+    }
+    let seconds = begun.elapsed().as_secs_f64();
+    let per_cent = 100.0 * f64::from(BATCHES * BATCH_BYTES) / f64::from(BYTES_PER_SECOND) / seconds;
+    println!("{BATCHES} MB of records are committed after {seconds:.1} s, which is {per_cent:.0} % of the link");
+    assert!(per_cent >= 80.0);
     tiered.cluster.kill_all().await;
 }

@@ -1,17 +1,19 @@
 // SPDX-License-Identifier: Apache-2.0
 //! A store in memory that records its requests, and can leave them unanswered.
 use std::ops::Range;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
 
 use anyhow::ensure;
 use bytes::Bytes;
 use odradek_harness::{TIMEOUT, eventually_async};
 use odradek_objects::{
-    MemoryStore, ObjectInfo, ObjectStore, Operation, Page, StoreErrorKind, StoreFaults, StoreFuture, StoreUrl,
+    Activity, MemoryStore, ObjectInfo, ObjectStore, Operation, Page, StoreErrorKind, StoreFaults, StoreFuture, StoreUrl,
 };
 use parking_lot::Mutex;
 use tokio::sync::watch;
+use tokio::time::{Instant, sleep_until};
 
 #[derive(Debug)]
 pub(super) struct RecordingStore {
@@ -21,7 +23,37 @@ pub(super) struct RecordingStore {
     pub(super) rejects_substitutes: AtomicBool,
     /// If set, reads of objects with records are never answered. Each such read holds a clone while it waits.
     pub(super) hanging_reads: Mutex<Option<Arc<()>>>,
+    /// If set, all uploads share this link.
+    pub(super) uplink: OnceLock<Link>,
     is_hanging: watch::Sender<bool>,
+}
+
+/// A link on which the transfers take turns.
+#[derive(Debug)]
+pub(super) struct Link {
+    bytes_per_second: u32,
+    free_at: Mutex<Instant>,
+}
+
+impl Link {
+    const TURN_BYTES: usize = 64 << 10;
+
+    pub(super) fn new(bytes_per_second: u32) -> Self {
+        Self { bytes_per_second, free_at: Mutex::new(Instant::now()) }
+    }
+
+    async fn carry(&self, bytes: usize) {
+        for sent in (0..bytes).step_by(Self::TURN_BYTES) {
+            let time = Duration::from_secs((bytes - sent).min(Self::TURN_BYTES) as u64) / self.bytes_per_second;
+            let end = {
+                let mut free_at = self.free_at.lock();
+                *free_at = Instant::now().max(*free_at) + time;
+                *free_at
+            };
+            sleep_until(end).await;
+            Activity::current().note();
+        }
+    }
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -55,6 +87,7 @@ impl RecordingStore {
             requests: Mutex::default(),
             rejects_substitutes: AtomicBool::new(false),
             hanging_reads: Mutex::default(),
+            uplink: OnceLock::new(),
             is_hanging: watch::channel(false).0,
         }
     }
@@ -125,6 +158,13 @@ impl ObjectStore for RecordingStore {
             let client = self.memory.client();
             client.set_client_outage(Some(StoreErrorKind::Denied));
             return Box::pin(async move { client.put(key, chunks).await });
+        }
+        if let Some(link) = self.uplink.get() {
+            let upload = async move {
+                link.carry(chunks.iter().map(Bytes::len).sum()).await;
+                self.memory.put(key, chunks).await
+            };
+            return self.forward(Operation::Put, key, None, Box::pin(upload));
         }
         self.forward(Operation::Put, key, None, self.memory.put(key, chunks))
     }
