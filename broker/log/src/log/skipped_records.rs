@@ -24,8 +24,11 @@ impl Log {
     /// # Errors
     /// Fails if the log is read-only, or on an I/O error.
     pub fn reclaim_skipped_records(&mut self, state: &BucketState) -> Result<bool, LogError> {
-        // A marker that is not older than the state may show that the metadata has lost commits, which an adoption repairs.
-        let is_outdated = self.skipped_in.is_some_and(|generation| generation < state.generation);
+        // A marker that is not older than the state may show that the metadata has lost commits, which an adoption repairs. A log
+        // can also skip records while they are being switched off, and the end of that switch begins no new generation.
+        let is_outdated = self.skipped_in.is_some_and(|generation| {
+            generation < state.generation || (generation == state.generation && !state.phase.is_tiered())
+        });
         // A switch off and a download have their own ways to complete the log.
         let is_awaited = state.phase.is_switching_off() || state.phase == BackupPhase::Restoring;
         let needed_from = if state.phase.is_tiered() { state.tiered_end() } else { state.log_start.0 };
