@@ -199,8 +199,8 @@ impl<'a> BatchScanner<'a> {
     }
 
     /// As [`Self::control`], for a replay of headers in a segment that ends at `end_offset`. Verifies the checksum where corruption
-    /// would change the outcome of other batches: in what may be a marker, and before a gap or an overlap, which a corrupt length
-    /// or last offset causes.
+    /// would change the outcome of other batches: in what may be a marker, and before a gap, an overlap or an invalid header, which a
+    /// corrupt length or last offset causes.
     pub(crate) fn verified_control(
         &mut self,
         header: &BatchHeader,
@@ -226,8 +226,8 @@ impl<'a> BatchScanner<'a> {
             Ok(successor) => {
                 Ok(successor.map_or(end_offset, |successor| successor.base_offset) != header.next_offset())
             }
-            // The scan fails at the successor.
-            Err(ScanError::Batch(_)) => Ok(false),
+            // If the length is corrupt, a cut there would fall into the middle of a batch.
+            Err(ScanError::Batch(_)) => Ok(true),
             Err(ScanError::Disk(error)) => Err(error),
         }
     }

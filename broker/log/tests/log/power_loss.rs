@@ -18,6 +18,8 @@ const END: Offset = 2 * EPOCHS.len() as Offset;
 const CURRENT_EPOCH: LeaderEpoch = 9;
 /// Where a batch stores its leader epoch.
 const EPOCH_BYTES: Range<usize> = 12..16;
+/// Each single bit, and some changes of several bits.
+const MASKS: [u8; 12] = [1, 2, 4, 8, 16, 32, 64, 128, 0x03, 0x0c, 0x55, 0xff];
 
 /// What the loss of power has left of `leader-epoch-checkpoint`.
 #[derive(Debug, Clone, Copy)]
@@ -87,8 +89,7 @@ fn a_damaged_byte_in_an_fsynced_batch_costs_no_later_record_and_gives_the_log_no
         for log_start in [0, 5, RECOVERY_POINT + 2, RECOVERY_POINT + 3] {
             for (batch, byte) in (0..FSYNCED_BATCHES).flat_map(|batch| (0..HEADER_BYTES).map(move |byte| (batch, byte)))
             {
-                let masks: &[u8] = if EPOCH_BYTES.contains(&byte) { &[0x01, 0x03, 0x0c, 0x55, 0xff] } else { &[0x55] };
-                for mask in masks {
+                for mask in &MASKS {
                     let case = format!("{file:?}, log start {log_start}, batch {batch}, byte {byte}, mask {mask:#x}");
                     let (mut log, is_damaged) = reopen(file, log_start, (batch, byte, *mask));
                     if is_damaged {
