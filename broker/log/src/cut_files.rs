@@ -32,6 +32,15 @@ struct CutFile {
     epochs: LeaderEpochs,
 }
 
+/// The leader epochs that a scan of a cut file has passed.
+#[derive(Clone, Copy, Default)]
+struct EarlierEpochs {
+    /// The epoch of the last intact batch.
+    intact: Option<LeaderEpoch>,
+    /// The epoch in the previous header, even if its batch counts as damaged.
+    claimed: Option<LeaderEpoch>,
+}
+
 impl LogReader {
     /// Reads about `max_bytes` of successive intact batches from the cut files, beginning with the batch that contains
     /// `offset`. The result is empty if there is no such batch. The files have no index, so this scans them. Blocks.
@@ -144,14 +153,16 @@ impl CutFile {
         let earlier = (self.first_offset, Offset::MIN)..=(self.first_offset, from);
         let entry = shared.cut_index.lock().range(earlier).next_back().map(|(key, position)| (*position, key.1));
         let (mut position, mut expected) = entry.unwrap_or((0, self.first_offset));
-        let (mut indexed, mut previous_epoch) = (position, None);
+        let (mut indexed, mut earlier) = (position, EarlierEpochs::default());
         while position < self.size {
-            let batch = match placed_header(&mut scanner, position, expected)? {
-                Some(header) if self.has_true_epoch(&mut scanner, position, &header, previous_epoch)? => {
+            let header = placed_header(&mut scanner, position, expected)?;
+            let batch = match header {
+                Some(header) if self.has_true_epoch(&mut scanner, position, &header, earlier)? => {
                     unless_damaged(scanner.batch(&header))?
                 }
                 _ => None,
             };
+            earlier.claimed = header.map(|header| header.partition_leader_epoch);
             if let Some(batch) = batch.filter(|batch| batch.verify().is_ok() && has_all_records(batch)) {
                 if position - indexed >= INDEX_INTERVAL_BYTES {
                     shared.cut_index.lock().insert((self.first_offset, batch.header.base_offset), position);
@@ -160,7 +171,7 @@ impl CutFile {
                 if !visit(position, &batch) {
                     break;
                 }
-                previous_epoch = Some(batch.header.partition_leader_epoch);
+                earlier.intact = earlier.claimed;
                 (position, expected) = (position + batch.bytes.len() as u64, batch.header.next_offset());
             } else {
                 let Some((end, offsets)) = measure_damaged_batch(&*file, position, self.size)? else { break };
@@ -178,18 +189,19 @@ impl CutFile {
         scanner: &mut BatchScanner<'_>,
         position: u64,
         header: &BatchHeader,
-        previous_epoch: Option<LeaderEpoch>,
+        earlier: EarlierEpochs,
     ) -> Result<bool, DiskError> {
         let epoch = header.partition_leader_epoch;
         let former = self.epochs.epoch_at(header.last_offset());
-        if previous_epoch == Some(epoch) || former == Some(epoch) {
+        if earlier.intact == Some(epoch) || former == Some(epoch) {
             return Ok(true);
         }
         scanner.skip(header);
         let successor = unless_damaged(scanner.peek())?.flatten();
         scanner.seek(position);
         let next_epoch = successor.map(|next| next.partition_leader_epoch);
-        let is_new = self.epochs.latest().max(previous_epoch) < Some(epoch);
+        let is_outvoted = Some(epoch) < earlier.claimed && earlier.claimed <= next_epoch;
+        let is_new = self.epochs.latest().max(earlier.intact) < Some(epoch) && !is_outvoted;
         Ok(next_epoch == Some(epoch) || (is_new && next_epoch.is_none_or(|next| next > epoch)))
     }
 }

@@ -35,10 +35,14 @@ pub(super) struct ReplayedState {
     trusted: Range<Offset>,
     /// The stored epoch and the own epoch of the last two batches with a trusted one.
     last_epochs: [Option<(LeaderEpoch, LeaderEpoch)>; 2],
+    /// The epoch of the batch after these two.
+    next_epoch: Option<LeaderEpoch>,
     /// The highest epoch that the metadata or the file knows.
     max_epoch: LeaderEpoch,
     /// The previous batch, if it claimed to begin an epoch that the file lacks.
     unconfirmed: Option<EpochEntry>,
+    /// The batch before that, if the previous one has disproved such a claim.
+    disproved: Option<EpochEntry>,
     /// The offset of the last batch whose epoch may be corrupt. A verification decides whether the batch or the file is wrong.
     pub(super) doubtful: Option<Offset>,
     pub(super) producers: ProducerReplay,
@@ -52,13 +56,18 @@ impl ReplayedState {
         bases[after.saturating_sub(1)]
     }
 
-    /// Whether the file of the epochs has to be rebuilt, because it is an older copy or corrupt. The last batch alone shows that
-    /// only if a leader may have had its epoch, and if [`may_be_bit_flip`] does not explain the difference. After a loss of power
-    /// it never does, since a wrong epoch would then decide the election.
+    /// Whether the file of the epochs has to be rebuilt, because it is an older copy or corrupt. A neighbour with the same epoch
+    /// confirms the last batch with a trusted epoch.
     pub(super) fn contradicts_epochs(&self) -> bool {
         let [previous, Some((stored, epoch))] = self.last_epochs else { return false };
-        let is_credible = self.trusted.end == Offset::MAX && epoch <= self.max_epoch && !may_be_bit_flip(stored, epoch);
-        epoch >= 0 && stored != epoch && (is_credible || previous.is_some_and(|(_, previous)| previous == epoch))
+        let is_confirmed = previous.is_some_and(|(_, previous)| previous == epoch) || self.next_epoch == Some(epoch);
+        let is_credible = if self.trusted.end == Offset::MAX {
+            epoch <= self.max_epoch && !may_be_bit_flip(stored, epoch)
+        } else {
+            // After a loss of power the lower epoch wins, since one that is too high would let a short log win the election.
+            epoch < stored && self.next_epoch < Some(stored)
+        };
+        epoch >= 0 && stored != epoch && (is_confirmed || is_credible)
     }
 
     /// The epoch that the file has for a batch, unless a crash can have made that outdated.
@@ -92,6 +101,7 @@ impl ReplayedState {
             self.last_epochs = [self.last_epochs[1], Some((stored, epoch))];
             self.doubtful = (stored != epoch).then(|| header.last_offset()).or(self.doubtful);
         } else if epoch >= 0 && !self.is_trimmed(header) {
+            self.next_epoch = self.next_epoch.or(self.last_epochs[1].map(|_| epoch));
             self.learn_epoch(EpochEntry { epoch, start_offset: header.base_offset });
         }
         self.producers.apply(header, control)
@@ -105,13 +115,16 @@ impl ReplayedState {
     /// Takes the epoch of a batch for which the file may be outdated. No checksum covers it, and an epoch that is too high would let a
     /// short log win an election. So the next batch can disprove it, and has to confirm it if no leader is known to have had it.
     fn learn_epoch(&mut self, batch: EpochEntry) {
-        if let Some(first) = self.unconfirmed.take() {
+        // Among the epochs 2, 1 and 2, the majority decides.
+        let outvoted = self.disproved.take().filter(|first| first.epoch == batch.epoch);
+        let previous = self.unconfirmed.take();
+        if let Some(first) = outvoted.or(previous) {
             let earlier = self.epochs.epoch_at(first.start_offset - 1).unwrap_or(0);
             if batch.epoch == first.epoch {
                 self.epochs.assign(first.epoch, first.start_offset);
             } else if (earlier..first.epoch).contains(&batch.epoch) {
                 self.epochs.truncate_from_end(first.start_offset - 1);
-                self.doubtful = Some(first.start_offset);
+                (self.disproved, self.doubtful) = (Some(first), Some(first.start_offset));
             }
         }
         let latest = self.epochs.latest();
@@ -176,8 +189,10 @@ impl LogLoader<'_> {
             stored,
             trusted,
             last_epochs: [None; 2],
+            next_epoch: None,
             max_epoch: max_epoch.max(latest_stored.unwrap_or(0)),
             unconfirmed: None,
+            disproved: None,
             doubtful: None,
             producers,
         })

@@ -111,6 +111,29 @@ fn a_damaged_byte_in_an_fsynced_batch_costs_no_later_record_and_gives_the_log_no
 }
 
 #[test]
+fn a_wrong_digit_in_the_file_does_not_raise_the_epoch_of_a_short_log() {
+    // The fourth batch is the only fsynced one of epoch 4, and the last byte but three of the file is that epoch.
+    for (batches, mask) in [4, 5].into_iter().flat_map(|batches| [1, 2, 3, 0x0d].map(|mask| (batches, mask))) {
+        let (disk, log) = log_with(batches);
+        drop(log);
+        let checkpoint = path("leader-epoch-checkpoint");
+        let len = read_small_file(&disk, &checkpoint, 100).expect("readable").expect("it exists").len() as u64;
+        disk.corrupt(&checkpoint, len - 4, mask);
+        disk.restart(Outage::PowerLossOfAllUnsynced);
+        let (log, _) = open(&disk, options(LogSettings::default(), false, 8, 0));
+        assert_eq!(log.state().epochs.latest(), Some(4), "{batches} batches, mask {mask}");
+    }
+}
+
+#[test]
+fn a_lowered_epoch_does_not_condemn_the_first_batch_of_the_true_one() {
+    let (log, _) = reopen(EpochFile::Torn, 0, (4, EPOCH_BYTES.end - 1, 4 ^ 2));
+    let damaged: Vec<_> =
+        log.reader().damage().iter().map(|damage| (damage.offsets.start, damage.offsets.end)).collect();
+    assert_eq!(damaged, [(8, 10)]);
+}
+
+#[test]
 fn an_epoch_that_no_leader_has_had_is_not_taken_from_the_last_batch() {
     for file in [EpochFile::Current, EpochFile::AsFsynced, EpochFile::Torn] {
         for byte in EPOCH_BYTES {
