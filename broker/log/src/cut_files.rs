@@ -307,7 +307,7 @@ impl Log {
             let (header, latest) = (batch.header, self.epochs.latest());
             let epoch = header.partition_leader_epoch;
             if header.next_offset() == self.end {
-                is_linked = self.epochs.epoch_at(header.last_offset()) == Some(epoch);
+                is_linked |= self.epochs.epoch_at(header.last_offset()) == Some(epoch);
                 continue;
             }
             let has_same_past = cut_epochs.epoch_at(self.end - 1) == self.epochs.epoch_at(self.end - 1);

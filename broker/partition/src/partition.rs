@@ -354,9 +354,10 @@ impl Partition {
         self.end_recovery = end.has_cut_files.then_some(EndRecovery::Running);
     }
 
-    /// The leader epoch and the offset of [`Self::set_lost_end`]. They apply until the partition has a leader again.
+    /// The leader epoch and the offset of [`Self::set_lost_end`]. They apply until this replica leads, or a leader has answered its
+    /// fetch. A role alone changes nothing, since the metadata may still list a leader that has died.
     pub fn lost_log_end(&self) -> Option<(LeaderEpoch, Offset)> {
-        self.lost_log_end.filter(|_| self.leader_epoch() < 0)
+        self.lost_log_end.filter(|_| self.confirmed_epoch < 0)
     }
 
     /// How far the log has recovered its end from its cut files; `None` if it has none, or has been repaired since.

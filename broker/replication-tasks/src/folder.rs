@@ -40,7 +40,7 @@ use parking_lot::Mutex;
 use uuid::Uuid;
 
 pub use self::check::{Consequence, Finding, FolderCheck};
-use self::lost_end::find_lost_end;
+use self::lost_end::{find_lost_end, recover_own_end};
 pub use self::moved::{MovedReplica, MovedStep};
 use self::partition_dirs::KnownDir;
 pub use self::set_aside::{SetAsideDirectory, delete_set_aside, list_set_aside, set_aside_name};
@@ -191,6 +191,8 @@ pub struct ReplicaSpec<'a> {
     pub is_lost: bool,
     /// The partition's leader epoch in the metadata.
     pub leader_epoch: LeaderEpoch,
+    /// Whether the partition has no other replica.
+    pub is_sole: bool,
 }
 
 #[derive(Debug)]
@@ -430,6 +432,9 @@ impl ReplicaFolder {
         let opened = self.open_log(options, is_identified, now_ms, recovery);
         let (mut log, report) = opened.inspect_err(|_| self.note_committed_epoch(spec, high_watermark))?;
         let lost_end = find_lost_end(&log, &report, spec.is_lost, end_at_stop)?;
+        if spec.is_sole && lost_end.is_some_and(|end| end.has_cut_files) {
+            recover_own_end(&mut log, spec.leader_epoch, now_ms)?;
+        }
         self.committed_epochs.lock().remove(&at);
         if self.planted.has(PlantedBug::DamageForgotten) {
             self.clear_damage_marker(&at)?;

@@ -5,15 +5,18 @@
 use std::time::{Duration, Instant};
 
 use crate::support::cluster::{Cluster, create, get};
-use crate::support::{BY_NAME, batch, create_on, fetch_request, now_ms, produce, produce_request, try_start};
+use crate::support::{
+    BY_NAME, batch, create_on, fetch_request, log_start, now_ms, produce, produce_request, try_start,
+};
 use anyhow::ensure;
 use odradek_assembly::{HostResources, StartError, VoterExclusionPlan};
 use odradek_harness::{TIMEOUT, eventually_async};
 use odradek_wire::Records;
 use odradek_wire::client::Connection;
 use odradek_wire::messages::{
-    DeleteTopicState, DeleteTopicsRequest, DescribeLogDirsRequest, ElectLeadersRequest, ElectionType,
-    InitProducerIdRequest, MetadataResponsePartition, TopicPartitions,
+    DeleteRecordsPartition, DeleteRecordsRequest, DeleteRecordsTopic, DeleteTopicState, DeleteTopicsRequest,
+    DescribeLogDirsRequest, ElectLeadersRequest, ElectionType, InitProducerIdRequest, MetadataResponsePartition,
+    TopicPartitions,
 };
 
 /// Writes a record to partition 0, through its current leader.
@@ -65,6 +68,20 @@ async fn start_with_two_records() -> Cluster {
         assert_eq!(write(&cluster, 0, "t", value).await, offset);
     }
     cluster
+}
+
+/// Requests unclean elections until partition 0 of `t` has a leader.
+async fn elect_uncleanly(cluster: &Cluster) {
+    let election =
+        ElectLeadersRequest { election_type: ElectionType::Unclean.into(), topic_partitions: None, timeout_ms: 30_000 };
+    let mut client = cluster.client(0).await;
+    eventually_async(TIMEOUT, async || {
+        let response = client.call(election.clone()).await?;
+        ensure!(cluster.partition(0, "t", 0, |_| true).await.leader_id >= 0, "{response:?}");
+        Ok(())
+    })
+    .await
+    .unwrap();
 }
 
 /// The voter in the form that `--without` takes.
@@ -328,16 +345,7 @@ async fn elect_after_lost_ends(history: History, cuts: &[(usize, usize)]) {
     cluster.restart(2).await;
     until_advice(&cluster, &damaged, "request an unclean election").await;
 
-    let election =
-        ElectLeadersRequest { election_type: ElectionType::Unclean.into(), topic_partitions: None, timeout_ms: 30_000 };
-    let mut client = cluster.client(0).await;
-    eventually_async(TIMEOUT, async || {
-        let response = client.call(election.clone()).await?;
-        ensure!(cluster.partition(0, "t", 0, |_| true).await.leader_id >= 0, "{response:?}");
-        Ok(())
-    })
-    .await
-    .unwrap();
+    elect_uncleanly(&cluster).await;
     cluster.partition(0, "t", 0, |partition| partition.isr_nodes.len() == 3).await;
     for segment in segments {
         assert!(std::fs::read(&segment).unwrap() == acknowledged, "{} lacks acknowledged records", segment.display());
@@ -392,6 +400,30 @@ async fn the_metadata_position_of_a_start_is_stored_until_the_broker_has_registe
     cluster.kill_all().await;
 }
 
+/// Starts all brokers as if their machines had booted again.
+async fn start_after_power_loss(cluster: &mut Cluster) {
+    let boot_id_file = cluster.lease_file().with_file_name("boot-id");
+    std::fs::write(&boot_id_file, "the next boot\n").unwrap();
+    cluster.configs.iter_mut().for_each(|config| config.boot_id_file.clone_from(&boot_id_file));
+    cluster.start_all().await;
+}
+
+/// Three voters, and the topic `t` on these replicas. A clean restart has fsynced its records, so their corruption counts as damage.
+async fn start_with_ten_fsynced_records(replicas: &[usize]) -> Cluster {
+    let mut cluster = Cluster::with_lease_file().await;
+    cluster.three_voters().await;
+    create_on(&mut cluster.client(0).await, "t", replicas, &[("min.insync.replicas", "2")]).await;
+    for offset in 0..10 {
+        assert_eq!(write(&cluster, 0, "t", &[1; 1000]).await, offset);
+    }
+    for broker in cluster.brokers.iter_mut().filter_map(Option::take) {
+        broker.shutdown_without_handover().await;
+    }
+    cluster.start_all().await;
+    cluster.partition(0, "t", 0, |partition| partition.isr_nodes.len() == replicas.len()).await;
+    cluster
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn after_a_loss_of_power_of_all_machines_the_most_advanced_replica_leads() {
     let mut cluster = start_with_two_records().await;
@@ -400,10 +432,7 @@ async fn after_a_loss_of_power_of_all_machines_the_most_advanced_replica_leads()
     // The leader's disk has none of the records, the others have all.
     let log = cluster.configs[leader].data_folder.join("t-0/00000000000000000000.log");
     std::fs::File::options().write(true).open(log).unwrap().set_len(0).unwrap();
-    let boot_id_file = cluster.lease_file().with_file_name("boot-id");
-    std::fs::write(&boot_id_file, "the next boot\n").unwrap();
-    cluster.configs.iter_mut().for_each(|config| config.boot_id_file.clone_from(&boot_id_file));
-    cluster.start_all().await;
+    start_after_power_loss(&mut cluster).await;
     assert_eq!(write(&cluster, 0, "t", b"three").await, 2);
     let after = cluster.partition(0, "t", 0, |partition| partition.isr_nodes.len() == 3).await;
     let mut client = cluster.client(after.leader_id as usize).await;
@@ -422,18 +451,7 @@ async fn after_a_loss_of_power_of_all_machines_the_most_advanced_replica_leads()
 #[tokio::test(flavor = "multi_thread")]
 async fn after_a_loss_of_power_a_cut_log_wins_with_its_records_but_not_with_a_corrupt_epoch() {
     for has_corrupt_epoch in [false, true] {
-        let mut cluster = Cluster::with_lease_file().await;
-        cluster.three_voters().await;
-        create_on(&mut cluster.client(0).await, "t", &[0, 1, 2], &[("min.insync.replicas", "2")]).await;
-        for offset in 0..10 {
-            assert_eq!(write(&cluster, 0, "t", &[1; 1000]).await, offset);
-        }
-        // A clean restart fsyncs these records, so that their corruption counts as damage.
-        for broker in cluster.brokers.iter_mut().filter_map(Option::take) {
-            broker.shutdown_without_handover().await;
-        }
-        cluster.start_all().await;
-        cluster.partition(0, "t", 0, |partition| partition.isr_nodes.len() == 3).await;
+        let mut cluster = start_with_ten_fsynced_records(&[0, 1, 2]).await;
         for offset in 10..15 {
             assert_eq!(write(&cluster, 0, "t", &[2; 1000]).await, offset);
         }
@@ -453,11 +471,44 @@ async fn after_a_loss_of_power_a_cut_log_wins_with_its_records_but_not_with_a_co
             }
         }
         std::fs::write(&segments[2], damaged).unwrap();
-        let boot_id_file = cluster.lease_file().with_file_name("boot-id");
-        std::fs::write(&boot_id_file, "the next boot\n").unwrap();
-        cluster.configs.iter_mut().for_each(|config| config.boot_id_file.clone_from(&boot_id_file));
-        cluster.start_all().await;
+        start_after_power_loss(&mut cluster).await;
         assert_eq!(write(&cluster, 0, "t", b"next").await, 15, "corrupt epoch: {has_corrupt_epoch}");
+        cluster.kill_all().await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn after_a_loss_of_power_damage_among_deleted_records_costs_no_later_one() {
+    for replicas in [&[0, 1, 2][..], &[2]] {
+        let mut cluster = start_with_ten_fsynced_records(replicas).await;
+        let segments = [0, 1, 2].map(|id: usize| cluster.configs[id].data_folder.join("t-0/00000000000000000000.log"));
+        let fsynced = std::fs::read(&segments[2]).unwrap();
+        assert_eq!(write(&cluster, 0, "t", b"deleted").await, 10);
+        let leader = cluster.partition(0, "t", 0, |partition| partition.leader_id >= 0).await.leader_id;
+        let mut client = cluster.client(leader as usize).await;
+        assert_eq!(produce(&mut client, "t", batch(&[b"deleted", b"kept", b"kept"], now_ms())).await.base_offset, 11);
+        let partitions = vec![DeleteRecordsPartition { partition_index: 0, offset: 12 }];
+        let topics = vec![DeleteRecordsTopic { name: "t".into(), partitions }];
+        let deleted = client.call(DeleteRecordsRequest { topics, timeout_ms: 30_000 }).await.unwrap();
+        assert_eq!(deleted.topics[0].partitions[0].low_watermark, 12);
+        cluster.kill_all().await;
+
+        // Only broker 2 has the later records, behind a corrupt length.
+        for id in replicas.iter().filter(|id| **id != 2) {
+            std::fs::write(&segments[*id], &fsynced).unwrap();
+        }
+        let mut damaged = std::fs::read(&segments[2]).unwrap();
+        damaged[7 * fsynced.len() / 10 + 11] ^= 1;
+        std::fs::write(&segments[2], damaged).unwrap();
+        start_after_power_loss(&mut cluster).await;
+        if replicas.len() == 1 {
+            elect_uncleanly(&cluster).await;
+        }
+        assert_eq!(write(&cluster, 0, "t", b"next").await, 14, "{replicas:?}");
+        let mut client = cluster.client(2).await;
+        assert_eq!(log_start(&mut client, "t").await, 12, "{replicas:?}");
+        let (error, high_watermark, bytes) = read(&mut client, "t", 12).await;
+        assert!((error, high_watermark) == (0, 15) && bytes > 0, "{replicas:?}: error {error}");
         cluster.kill_all().await;
     }
 }

@@ -97,11 +97,11 @@ impl ReplicaLog {
     }
 
     /// Whether `other` is known to be a prefix of this log. A leader epoch has one leader, so two logs that have the same epoch
-    /// at an offset are equal up to there.
+    /// at an offset are equal up to there. A log whose records are all deleted is a prefix too.
     pub(super) fn contains(&self, other: &Self) -> bool {
         let ReplicaLogEnd { last_epoch, offset } = other.end;
         let mut epochs = std::iter::once(&self.end).chain(&self.earlier_epochs);
-        offset == 0 || epochs.any(|own| own.last_epoch == last_epoch && own.offset >= offset)
+        offset <= self.log_start || epochs.any(|own| own.last_epoch == last_epoch && own.offset >= offset)
     }
 }
 

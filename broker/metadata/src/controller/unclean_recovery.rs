@@ -167,7 +167,7 @@ fn is_covered(log: &ReplicaLog, other: ReplicaLogEnd) -> bool {
     match log.former_end {
         // The offsets alone prove nothing, because a deposed leader has other records at the same offsets.
         Some(former) => other >= former && other.offset >= former.offset && other >= log.end,
-        None => log.end.offset > 0 && log.end == other,
+        None => log.end.offset > 0 && log.end == other && log.end_recovery.is_none(),
     }
 }
 

@@ -336,6 +336,8 @@ impl Partition {
     /// Takes the log back.
     pub fn complete_maintenance(&mut self, job: MaintenanceJob) {
         self.log.put_back(job.log);
+        // The recovery of a lost end may have moved an empty log, which counts as a truncation.
+        self.generation = self.reader.generation();
     }
 
     /// Does the work of [`MaintenanceJob::apply_retention`] at once. To be called every few minutes.

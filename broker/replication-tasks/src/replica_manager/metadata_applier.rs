@@ -388,6 +388,7 @@ impl ReplicaManager {
             is_new,
             is_lost: change.partition.lost_logs.contains(&self.replicas.id),
             leader_epoch: change.partition.leader_epoch,
+            is_sole: change.partition.replicas.len() == 1,
         };
         let may_have_stray = is_new && !self.replicas.folder.is_prepared(&spec);
         let freed = if may_have_stray { self.remove_stray_folder(image, topic, &spec) } else { Ok(()) };

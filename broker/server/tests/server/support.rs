@@ -252,6 +252,7 @@ pub(crate) fn replica_spec<'a>(topic: &'a TopicName, settings: &'a TopicSettings
         is_new,
         is_lost: false,
         leader_epoch: i32::MAX,
+        is_sole: false,
     }
 }
 

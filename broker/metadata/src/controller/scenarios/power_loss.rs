@@ -316,6 +316,13 @@ fn the_election_waits_until_a_cut_log_has_recovered_its_end_and_takes_that_log_i
         assert_eq!(test.report_log(1, &cut(recovered_end, EndRecovery::Finished)), Some(missing));
         assert_eq!(test.leader(), Some(leader));
     }
+    // The damage lay below the log start, at which the intact log ends too, and a later leader has written the recovered records.
+    let mut test = awaiting_a_damaged_log();
+    let empty = ReplicaLog { log_start: 50, former_end: None, ..cut(50, EndRecovery::Running) };
+    assert_eq!(test.report_log(1, &empty), None);
+    let end = ReplicaLogEnd { last_epoch: 1, offset: 60 };
+    test.report_log(1, &ReplicaLog { end, end_recovery: Some(EndRecovery::Finished), ..empty });
+    assert_eq!(test.leader(), Some(1));
     let corrupt = ReplicaLog { end: ReplicaLogEnd { last_epoch: 85, offset: 8 }, ..cut(8, EndRecovery::Finished) };
     let mut test = awaiting_a_damaged_log();
     assert_eq!(test.report_log(1, &corrupt), None);
