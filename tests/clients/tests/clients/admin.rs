@@ -176,7 +176,7 @@ fn log_folders_are_described_and_reassignments_and_elections_find_nothing_to_do(
     ensure!(!folders.contains("u-0"), "the output has other partitions: {folders}");
     let size = folders.split_once(r#""size":"#).with_context(|| folders.clone())?.1;
     let size: u64 = size.chars().take_while(char::is_ascii_digit).collect::<String>().parse()?;
-    ensure!((1000..10_000).contains(&size), "{folders}");
+    ensure!((1000..10_000).contains(&size) || (size == 0 && odradek_harness::tiers_new_topics()), "{folders}");
 
     let id = tools.broker_id()?;
     let file = tempfile::NamedTempFile::new()?;
