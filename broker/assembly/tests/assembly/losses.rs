@@ -462,8 +462,9 @@ async fn after_a_loss_of_power_a_cut_log_wins_with_its_records_but_not_with_a_co
         let (batch_bytes, mut damaged) = (acknowledged.len() / 15, acknowledged.clone());
         damaged[3 * batch_bytes + 16] ^= 1;
         if has_corrupt_epoch {
-            // The last batch that has survived claims the next leader epoch.
-            damaged.truncate(12 * batch_bytes);
+            // The last batch but one that has survived claims the next leader epoch. In the very last batch, that epoch could be
+            // true, and the controller would elect an intact replica only at its timeout, as its own tests show.
+            damaged.truncate(13 * batch_bytes);
             damaged[11 * batch_bytes + 15] += 1;
         } else {
             for segment in &segments[..2] {
