@@ -292,8 +292,9 @@ impl Bucket {
             *known = known.start.min(name.base)..known.end.max(name.end);
         }
         let sentence = format!(
-            "The {error}. A replica that still has its records uploads them again. Otherwise restore the object, or \
-             delete the partition's records up to its end."
+            "The {error}. Objects that overlap it may still serve its records, so keep them. A replica that still \
+             has the records uploads them again. Only if consumers keep failing there, restore the object, or delete \
+             the partition's records up to its end."
         );
         if self.add_report(&self.reports, key, sentence) {
             tracing::error!(%error, "cannot read a tiered object; unless a replica uploads its records again, restore it");

@@ -217,10 +217,7 @@ impl Round<'_> {
                 Ok(Verdict::Live { .. } | Verdict::Gone) => {}
                 Ok(Verdict::Duplicate) => self.delete(&[object_key(key, &name)]).await?,
                 Ok(Verdict::Unproven) => self.report(key, name, Problem::KeptOrphan),
-                Ok(Verdict::ChainUnreadable(live, error)) => {
-                    self.report(key, name, Problem::KeptOrphan);
-                    self.read_failed(key, &live, error);
-                }
+                Ok(Verdict::ChainUnreadable(live, error)) => self.read_failed(key, &live, error),
                 Err(error) => self.read_failed(key, &name, error),
             },
         }

@@ -1,5 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 //! Reads an object that may be an orphan, and compares it with the chain.
+use std::ops::Range;
+
 use bytes::Bytes;
 use odradek_model::{BucketState, ObjectEntry, ObjectName, Offset, TopicIdPartition};
 use odradek_records::BatchHeader;
@@ -24,7 +26,8 @@ pub(super) enum Verdict {
     Unproven,
     /// The object is an orphan that has been deleted since the listing.
     Gone,
-    /// The object is an orphan, and this object of the chain, which should contain its batches, cannot be read.
+    /// The object is an orphan, and this object of the chain, which should contain its batches, cannot be read. Readers
+    /// may use the orphan in its place, so the status must not call it unused.
     ChainUnreadable(ObjectName, RemoteError),
 }
 
@@ -71,7 +74,9 @@ impl LiveChain<'_> {
                 Err(error @ RemoteError::Unavailable(_)) => return Err(error),
                 Ok(_) | Err(RemoteError::Missing { .. } | RemoteError::Damaged { .. }) => {}
             }
-            return self.examine_backup(live, name.end).await;
+            // The orphan of a backup is not compared, since compaction makes it differ and the logs contain its records. But it
+            // may hide a hole in the listing.
+            return Ok(self.find_unreadable(live, name.end, 0..0).await?.unwrap_or(Verdict::Duplicate));
         }
         let mut checked = None;
         while offset < name.end {
@@ -79,7 +84,13 @@ impl LiveChain<'_> {
                 Ok(batches) if batches.is_empty() => break,
                 Ok(batches) => batches,
                 Err(RemoteError::Missing { .. }) => return Ok(Verdict::Gone),
-                Err(RemoteError::Damaged { .. }) => return Ok(Verdict::Unproven),
+                // Readers may still use the orphan's other blocks.
+                Err(RemoteError::Damaged { .. }) => {
+                    return Ok(self
+                        .find_unreadable(live, name.end, offset..name.end)
+                        .await?
+                        .unwrap_or(Verdict::Unproven));
+                }
                 Err(error @ RemoteError::Unavailable(_)) => return Err(error),
             };
             let Ok(first) = BatchHeader::parse(&batches) else { return Ok(Verdict::Unproven) };
@@ -109,17 +120,23 @@ impl LiveChain<'_> {
         Ok(Verdict::Duplicate)
     }
 
-    /// The orphan of a backup is not compared, since compaction makes it differ and the logs contain its records. But it may hide
-    /// a hole in the listing, so this reads the chain's footers from `live` to the orphan's `end`.
-    async fn examine_backup(&self, mut live: ObjectEntry, end: Offset) -> Result<Verdict, RemoteError> {
-        let parts = &self.manager.parts;
+    /// Reads the chain's footers from `live` to an orphan's `end`, and the blocks with these offsets. Returns the verdict if one of
+    /// the objects is unreadable.
+    async fn find_unreadable(
+        &self,
+        mut live: ObjectEntry,
+        end: Offset,
+        blocks: Range<Offset>,
+    ) -> Result<Option<Verdict>, RemoteError> {
+        let bucket = &self.manager.parts.bucket;
         loop {
             let ObjectEntry { name, size, .. } = live;
-            match parts.bucket.with_retries(|| chain::read_footer(&parts.bucket, self.key, name, size)).await {
-                Ok(_) if name.end >= end => return Ok(Verdict::Duplicate),
+            let verify = || Box::pin(chain::verify_blocks(bucket, self.key, (name, size), blocks.clone(), READ_BYTES));
+            match bucket.with_retries(verify).await {
+                Ok(_) if name.end >= end => return Ok(None),
                 Ok(_) => {}
                 Err(error @ RemoteError::Unavailable(_)) => return Err(error),
-                Err(error) => return Ok(Verdict::ChainUnreadable(name, error)),
+                Err(error) => return Ok(Some(Verdict::ChainUnreadable(name, error))),
             }
             live = self.entry_at(name.end).await?;
         }

@@ -80,13 +80,19 @@ impl Findings {
     /// Describes at most `limit` findings for people. All keys of the cluster begin with `prefix`.
     pub fn sentences(&self, image: &Image, prefix: &str, limit: usize) -> Vec<String> {
         let objects = self.objects.iter().filter_map(|((key, name), problem)| {
-            let repair = || format!("Restore it, or delete the partition's records below offset {}.", name.end);
+            let repair = || {
+                format!(
+                    "Objects that overlap it may still serve its records, so keep them. Restore it. Only if consumers \
+                     fail there and you have no copy, delete the partition's records below offset {}.",
+                    name.end
+                )
+            };
             let text = match problem {
                 Problem::Missing => format!("is missing. {}", repair()),
                 Problem::WrongSize => format!("has changed its size. {}", repair()),
                 Problem::KeptOrphan => {
-                    "is not committed, but may hold records that the partition lacks. Move it out of \
-                                        the bucket, or it is deleted once the log start has passed it."
+                    "is not committed, but may hold records that the partition lacks. Download it if you need \
+                     them, because it is deleted once the log start has passed it."
                         .to_owned()
                 }
             };

@@ -181,3 +181,29 @@ async fn an_adoption_replaces_a_head_that_the_other_cluster_has_merged_and_delet
         assert_eq!(test.image.bucket_state(test.key).unwrap().objects.unwrap().head, test.chain[3].entry);
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn the_status_never_calls_an_input_unused_while_its_merged_object_is_unreadable() {
+    for (is_missing, is_input_damaged) in [(false, false), (false, true), (true, false), (true, true)] {
+        let mut test = Test::new();
+        // This duplicate overlaps the inputs, as the result of an earlier merge does.
+        let nested = test.upload(Some(&test.chain[0]), 30, None);
+        let inputs = test.merge_chain();
+        test.commit(0, 40);
+        let merged = &test.chain[3];
+        for object in is_input_damaged.then_some(&inputs[0]).into_iter().chain([merged]) {
+            let mut bytes = test.store.object(&test.path(object)).unwrap().to_vec();
+            bytes[70] ^= 1;
+            test.store.insert(&test.path(object), bytes.into());
+        }
+        let path = test.path(merged);
+        if is_missing {
+            test.store.remove(&path);
+        }
+        test.run_for(2 * DELAY).await;
+        let status = test.manager.status();
+        let sentences = [status.problems, test.manager.parts.bucket.stats().unreadable].concat();
+        assert!(status.kept_objects == 0 && inputs.iter().chain([&nested]).all(|input| test.is_stored(input)));
+        assert!(sentences.iter().any(|text| text.contains(&path) && text.contains("may still serve")), "{sentences:?}");
+    }
+}
