@@ -128,7 +128,7 @@ impl Build {
     pub(crate) async fn run(self) -> Result<(Bytes, Footer), BuildError> {
         let earlier = self.load_earlier().await?;
         let context = Arc::clone(&self.context);
-        let (key, log_start) = (self.replica.key(), self.facts.state.log_start);
+        let (key, log_start) = (self.replica.key(), self.plan.log_start);
         let merge = match &earlier {
             Earlier::Footer(head) => self.merge.zip(Some(Arc::clone(head))),
             Earlier::List(_) => None,

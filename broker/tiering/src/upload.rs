@@ -19,8 +19,8 @@ use std::ops::Range;
 use odradek_log::{LeaderEpochs, SegmentSpan};
 use odradek_metadata::TieredChange;
 use odradek_model::{
-    BackupPhase, BrokerId, BucketPhase, BucketState, LeaderEpoch, LocalStart, MonotonicTime, ObjectEntry, ObjectName,
-    Offset, PartitionEpoch, Planted, TieredPhase, Timestamp, TopicSettings,
+    BackupPhase, BrokerId, BucketPhase, BucketState, LeaderEpoch, LocalStart, LogStart, MonotonicTime, ObjectEntry,
+    ObjectName, Offset, PartitionEpoch, Planted, TieredPhase, Timestamp, TopicSettings,
 };
 
 use self::backup::Backup;
@@ -157,6 +157,8 @@ pub struct UploadPlan {
     pub up_to: Offset,
     /// What the object contains.
     pub kind: UploadKind,
+    /// The log start that the leader will commit with the object. A merge must not upload the records below it again.
+    pub log_start: LogStart,
 }
 
 /// What a leader has to do after a visit.
@@ -461,7 +463,7 @@ impl TieredLeader {
             }
             if verdict == Verdict::GiveUp {
                 let up_to = missing.gap_end().filter(|end| *end <= facts.last_stable_offset);
-                steps.upload = up_to.map(|up_to| UploadPlan { position, up_to, kind: UploadKind::Gap });
+                steps.upload = up_to.map(|up_to| self.plan(position, up_to, UploadKind::Gap));
             } else {
                 let has_waited = facts.now.millis_since(since) >= facts.rules.gap_delay_ms;
                 steps.inquiry = Some(Inquiry { missing, has_waited });
@@ -470,13 +472,17 @@ impl TieredLeader {
         // Only another attempt shows whether an unreadable log has become readable.
         let can_read = missing.is_none_or(|missing| missing.reason == MissingReason::Unreadable);
         if can_read && let Due::Now(up_to, kind) = due {
-            self.pace_upload(UploadPlan { position, up_to, kind }, awaits_commit, facts, steps);
+            self.pace_upload(self.plan(position, up_to, kind), awaits_commit, facts, steps);
         }
+    }
+
+    fn plan(&self, position: ChainPosition, up_to: Offset, kind: UploadKind) -> UploadPlan {
+        UploadPlan { position, up_to, kind, log_start: LogStart(self.retention.start()) }
     }
 
     /// Adds a due upload to the steps, unless it has to wait for a commit or a pause. The upload ends before any damage.
     fn pace_upload(&self, plan: UploadPlan, awaits_commit: bool, facts: &LeaderFacts<'_>, steps: &mut LeaderSteps) {
-        let UploadPlan { position, up_to, kind } = plan;
+        let UploadPlan { position, up_to, kind, .. } = plan;
         if awaits_commit && self.uncommitted.count() >= MAX_UNCOMMITTED_OBJECTS {
             return;
         }
@@ -486,7 +492,7 @@ impl TieredLeader {
             return;
         }
         let damage = facts.damage.iter().map(|range| range.start).filter(|start| *start > position.base);
-        steps.upload = Some(UploadPlan { position, up_to: damage.fold(up_to, Offset::min), kind });
+        steps.upload = Some(UploadPlan { up_to: damage.fold(up_to, Offset::min), ..plan });
     }
 
     fn set_missing(&mut self, missing: Option<MissingRecords>, now: MonotonicTime) {

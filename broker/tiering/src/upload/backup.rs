@@ -14,9 +14,7 @@
 use odradek_log::LeaderEpochs;
 use odradek_model::{BackupPhase, BucketState, LeaderEpoch, LogStart, Offset};
 
-use super::{
-    ChainPosition, LeaderFacts, LeaderSteps, MissingReason, MissingRecords, TieredLeader, UploadKind, UploadPlan,
-};
+use super::{ChainPosition, LeaderFacts, LeaderSteps, MissingReason, MissingRecords, TieredLeader, UploadKind};
 use crate::PlantedBug;
 
 /// The age at which the chain of a compacted log is replaced, since no retention shortens it. With a flush every five minutes,
@@ -165,7 +163,7 @@ impl TieredLeader {
             return;
         }
         let kind = if fills_object(base) { UploadKind::Full } else { UploadKind::Partial };
-        self.pace_upload(UploadPlan { position, up_to, kind }, backup_end.is_some(), facts, steps);
+        self.pace_upload(self.plan(position, up_to, kind), backup_end.is_some(), facts, steps);
     }
 }
 

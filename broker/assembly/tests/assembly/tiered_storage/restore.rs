@@ -11,7 +11,10 @@ use odradek_model::{PURGE_TOPIC, RESTORE_TOPIC};
 use odradek_objects::Operation;
 use odradek_records::{BatchBuilder, BatchOptions};
 use odradek_wire::client::Connection;
-use odradek_wire::messages::{ApiVersionsRequest, ConfigResourceType, DeleteTopicState, DeleteTopicsRequest};
+use odradek_wire::messages::{
+    ApiVersionsRequest, ConfigResourceType, DeleteRecordsPartition, DeleteRecordsRequest, DeleteRecordsTopic,
+    DeleteTopicState, DeleteTopicsRequest,
+};
 use odradek_wire::requests;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
@@ -210,5 +213,26 @@ async fn a_deleted_topic_is_restored_with_a_new_id_and_can_be_purged() {
         tiered.set(ConfigResourceType::Broker, "", &[(PURGE_TOPIC, topic)]).await;
         tiered.until_backup(|report| report.deleted_count == 0).await;
     }
+    tiered.cluster.kill_all().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_backup_merges_no_deleted_records_into_a_new_object() {
+    let merges = [("remote.log.object.bytes", "100000"), ("remote.log.merge.min.objects", "1")];
+    let mut tiered = TieredCluster::one_broker(&[ALL_TOPICS, merges].concat()).await;
+    tiered.create(&[0], &[]).await;
+    for offsets in [0..2, 2..4] {
+        tiered.write(offsets).await;
+        tiered.until_backed_up().await;
+    }
+    // The write follows within the same interval, so that no flush commits the new log start alone.
+    let partitions = vec![DeleteRecordsPartition { partition_index: 0, offset: 2 }];
+    let topics = vec![DeleteRecordsTopic { name: "t".into(), partitions }];
+    let response = tiered.client().await.call(DeleteRecordsRequest { topics, timeout_ms: 30_000 }).await.unwrap();
+    assert_eq!(response.topics[0].partitions[0].error_code, 0);
+    tiered.write(4..6).await;
+    tiered.until_backed_up().await;
+    let objects: Vec<_> = tiered.store.objects().into_iter().map(|object| object.offsets).collect();
+    assert!(objects.contains(&(0..4)) && objects.contains(&(4..6)) && !objects.contains(&(0..6)), "{objects:?}");
     tiered.cluster.kill_all().await;
 }

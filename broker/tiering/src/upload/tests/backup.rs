@@ -228,3 +228,12 @@ fn a_conflict_or_disabled_copying_ends_the_uploads_and_the_hold() {
         assert_eq!(fixture.leader.uncommitted().count(), 0);
     }
 }
+
+#[test]
+fn a_plan_has_the_log_start_that_is_not_committed_yet() {
+    let mut fixture = Fixture::backed_up();
+    fixture.bounds[0] = 20;
+    fixture.set_end(150);
+    assert_eq!(fixture.visit().upload.map(|plan| plan.log_start.0), Some(20));
+    assert_eq!(fixture.chain(), (1, 0..50));
+}
