@@ -21,7 +21,7 @@ use crate::bucket::{Bucket, RemoteError};
 use crate::chain::{self, if_readable};
 use crate::key_range::KeyRange;
 use crate::known_fallbacks::contains;
-use crate::membership::{Membership, list_objects};
+use crate::membership::{Membership, list_objects, list_with_inputs};
 
 /// One search looks at this number of substitutes, which is one page of a listing.
 const MAX_LISTED_KEYS: usize = 1000;
@@ -73,8 +73,7 @@ pub(crate) async fn search(
     // A restore copies a substitute only as a whole.
     let mut found = Box::pin(search.first_proven(&candidates, 0..Offset::MAX)).await?;
     if found.is_none() && state.phase.is_tiered() {
-        candidates.extend(list_objects(bucket, key, state, offset, offset + 1).await?);
-        found = Box::pin(search.first_proven(&candidates, offset..offset + 1)).await?;
+        found = Box::pin(search.first_proven_with_objects(&mut candidates, offset..offset + 1)).await?;
         if found.is_none() {
             return Box::pin(search.first_approved(&candidates)).await;
         }
@@ -89,9 +88,9 @@ pub(crate) async fn find_object(
     state: &BucketState,
     offset: Offset,
 ) -> Result<Option<ObjectEntry>, RemoteError> {
-    let candidates = list_objects(bucket, key, state, offset, offset + 1).await?;
-    let mut search = Search::new(bucket, key, state, offset);
-    Ok(Box::pin(search.first_proven(&candidates, 0..Offset::MAX)).await?.map(|footer| footer.entry))
+    let (mut search, mut candidates) = (Search::new(bucket, key, state, offset), Vec::new());
+    let found = Box::pin(search.first_proven_with_objects(&mut candidates, 0..Offset::MAX)).await?;
+    Ok(found.map(|footer| footer.entry))
 }
 
 /// Finds and remembers the newest proven object that ends within `offsets` or at their end, and is intact as a whole. It looks only
@@ -102,7 +101,7 @@ pub(crate) async fn find_last_object(
     state: &BucketState,
     offsets: Range<Offset>,
 ) -> Result<Option<ObjectEntry>, RemoteError> {
-    let mut candidates = list_objects(bucket, key, state, offsets.start, offsets.end).await?;
+    let mut candidates = list_with_inputs(bucket, key, state, offsets.clone()).await?;
     candidates.extend(state.objects.map(|objects| (objects.oldest.name, objects.oldest.size)));
     candidates.retain(|(name, _)| offsets.contains(&(name.end - 1)));
     for candidate in candidates {
@@ -194,6 +193,25 @@ impl<'a> Search<'a> {
             }
         }
         Ok(None)
+    }
+
+    /// As [`Self::first_proven`], but adds the ordinary objects that contain the offset to the candidates. The longer listing for the
+    /// inputs of nested merges is needed only if the short one has no usable object.
+    async fn first_proven_with_objects(
+        &mut self,
+        candidates: &mut Vec<Candidate>,
+        offsets: Range<Offset>,
+    ) -> Result<Option<Footer>, RemoteError> {
+        let Self { bucket, key, state, offset, .. } = *self;
+        candidates.extend(list_objects(bucket, key, state, offset..offset + 1).await?);
+        if let Some(footer) = Box::pin(self.first_proven(candidates, offsets.clone())).await? {
+            return Ok(Some(footer));
+        }
+        let mut further = Box::pin(list_with_inputs(bucket, key, state, offset..offset + 1)).await?;
+        further.retain(|candidate| !candidates.contains(candidate));
+        candidates.extend(&further);
+        candidates.sort_by_key(|(name, _)| (!is_substitute(name), Reverse(name.end)));
+        Box::pin(self.first_proven(&further, offsets)).await
     }
 
     /// Finds and remembers a candidate that a hole separates from the proven objects, if a person has approved that. Otherwise

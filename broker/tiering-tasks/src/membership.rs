@@ -5,7 +5,7 @@
 //! missing, it crosses the *hole* to an earlier object of the same [uploader](odradek_tiering::uploader), and continues with that
 //! object's list. Such a list may name the inputs of a later merge. So it shows where records are, but not which objects are
 //! live, and the bucket manager must not judge by it.
-use std::collections::VecDeque;
+use std::ops::Range;
 
 use odradek_model::{BucketState, ObjectEntry, ObjectName, Offset, TieredObjects, TopicIdPartition};
 use odradek_tiering::keys::{ParsedKey, object_key, partition_prefix};
@@ -15,6 +15,7 @@ use odradek_tiering::uploader::ProvenUploaders;
 use crate::bucket::{Bucket, RemoteError};
 use crate::chain::{self, if_readable};
 use crate::key_range::KeyRange;
+use crate::known_fallbacks::contains;
 
 /// A lookup crosses at most this number of holes, each with about ten requests. A chain of a million objects has five levels of
 /// lists, and one run of lost objects leaves at most one hole in each.
@@ -23,6 +24,9 @@ const MAX_HOLES: usize = 16;
 const MAX_SEARCHED_LISTS: usize = 256;
 /// A listing goes back over at least this number of keys, which is a merged object with the inputs of a whole group.
 const MIN_LISTED_KEYS: usize = 17;
+/// A listing for the inputs of a merge begins no further range after this number of keys. Nested merges leave up to one input a
+/// second, and inputs are deleted within two hours.
+const MAX_LISTED_KEYS: usize = 10_000;
 /// The objects that a listing returns. Only orphans and the inputs of merges overlap, and they are deleted after an hour.
 const MAX_CANDIDATES: usize = 64;
 
@@ -93,7 +97,7 @@ impl<'a> Membership<'a> {
         if end <= offset {
             return Ok(None);
         }
-        for (name, size) in list_objects(self.bucket, self.key, self.state, offset, end).await? {
+        for (name, size) in list_objects(self.bucket, self.key, self.state, offset..end).await? {
             if name.end <= end && self.uploaders.proves(&name) {
                 self.uploaders.add(&name);
                 if let Some(footer) = if_readable(chain::read_footer(self.bucket, self.key, name, size).await)? {
@@ -105,38 +109,66 @@ impl<'a> Membership<'a> {
     }
 }
 
-/// The last objects of the chain's generation that begin below `end` and end above `offset`, with the highest end first.
-/// Listings only run forwards, so this lists ever longer ranges before `end`, until it has seen enough keys.
+/// The last objects of the chain's generation that overlap `offsets`, with the highest end first.
 pub(crate) async fn list_objects(
     bucket: &Bucket,
     key: TopicIdPartition,
     state: &BucketState,
-    offset: Offset,
-    mut end: Offset,
+    offsets: Range<Offset>,
+) -> Result<Vec<(ObjectName, u64)>, RemoteError> {
+    list_back_to(bucket, key, state, offsets, Offset::MAX).await
+}
+
+/// As [`list_objects`], but goes back to the base of the chain's object that contains the first offset, and so finds all inputs.
+///
+/// An input may be a merged object itself. If 0-312 is an input of 0-504, its own inputs 0-12 to 288-300 sort after it, and hide it
+/// from a short listing for the offset 300.
+pub(crate) async fn list_with_inputs(
+    bucket: &Bucket,
+    key: TopicIdPartition,
+    state: &BucketState,
+    offsets: Range<Offset>,
+) -> Result<Vec<(ObjectName, u64)>, RemoteError> {
+    let name = match chain::look_up(bucket, key, state, offsets.start).await? {
+        Ok(entries) => entries.first().map(|entry| entry.name),
+        Err(unusable) => Some(unusable.owner),
+    };
+    let floor = name.filter(|name| contains(name, offsets.start)).map_or(0, |name| name.base);
+    list_back_to(bucket, key, state, offsets, floor).await
+}
+
+/// Listings only run forwards, so this lists ever longer ranges before the end of `offsets`, until it has seen enough keys and has
+/// reached the objects that begin at `floor`.
+async fn list_back_to(
+    bucket: &Bucket,
+    key: TopicIdPartition,
+    state: &BucketState,
+    offsets: Range<Offset>,
+    floor: Offset,
 ) -> Result<Vec<(ObjectName, u64)>, RemoteError> {
     let key_before =
         |base| object_key(key, &ObjectName { generation: state.generation, base, ..ObjectName::default() });
-    let (prefix, mut found) = (partition_prefix(key), Vec::new());
-    let (mut span, mut listed_keys) = (256_i64, 0);
-    while end > 0 && listed_keys < MIN_LISTED_KEYS {
-        let start = end.saturating_sub(span).max(0);
-        let (after, before, mut in_range) = (key_before(start), Some(key_before(end)), VecDeque::new());
+    let (prefix, mut found) = (partition_prefix(key), Vec::<(ObjectName, u64)>::new());
+    let (mut end, mut span, mut listed_keys) = (offsets.end, 256_i64, 0);
+    while listed_keys < MAX_LISTED_KEYS {
+        let lowest = if listed_keys < MIN_LISTED_KEYS { 0 } else { floor };
+        if end <= lowest {
+            break;
+        }
+        let start = end.saturating_sub(span).max(lowest);
+        let (after, before) = (key_before(start), Some(key_before(end)));
         let keys = KeyRange { prefix: &prefix, after, before, max_keys: usize::MAX, has_retries: false };
         let add = |parsed, size| {
             if let ParsedKey::Object(_, name) = parsed
-                && offset < name.end
+                && offsets.start < name.end
                 && name.end <= state.tiered_end()
             {
-                if found.len() + in_range.len() == MAX_CANDIDATES {
-                    in_range.pop_front();
-                }
-                in_range.push_back((name, size));
+                found.insert(found.partition_point(|(other, _)| other.end >= name.end), (name, size));
+                found.truncate(MAX_CANDIDATES);
             }
         };
         listed_keys += keys.visit(bucket, add).await?;
-        found.extend(in_range);
         (end, span) = (start, span.saturating_mul(16));
     }
-    found.sort_by_key(|(name, _)| std::cmp::Reverse(name.end));
     Ok(found)
 }

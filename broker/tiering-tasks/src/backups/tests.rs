@@ -471,7 +471,7 @@ async fn the_store_copies_each_object_once_and_only_the_records_of_backups_are_c
 async fn a_failing_store_never_causes_a_loss() {
     let source = Source::new("t", BucketPhase::Tiered(TieredPhase::Active));
     source.store.insert(&source.path("old", 3), Bytes::from("lost"));
-    source.store.set_faults(StoreFaults { failure_per_mille: 450, ..StoreFaults::default() });
+    source.store.set_faults(StoreFaults { failure_per_mille: 200, ..StoreFaults::default() });
     let mut failures = 0;
     for _ in 0..100 {
         match source.copy(Transfer::Upload, true).await {

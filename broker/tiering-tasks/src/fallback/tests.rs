@@ -136,3 +136,31 @@ async fn an_uncommitted_gap_is_no_fallback() {
     insert(&chain, ObjectName { id: 50, ..chain.name(1) }, &[], -1);
     assert_eq!(found_at(&chain, 1000).await, None);
 }
+
+#[tokio::test(start_paused = true)]
+async fn each_record_of_a_lost_merge_is_found_in_its_inputs_however_many_merges_are_nested() {
+    // If the successor is lost too, no list names the merged object.
+    for (merges, has_lost_successor) in [(2, false), (2, true), (70, false), (70, true)] {
+        let mut chain = Chain::new(1);
+        for _ in 0..merges {
+            // Only a merged object ever contains the records of the second object.
+            chain.append(Vec::new());
+            chain.append(Vec::new());
+            chain.merge_from(0);
+        }
+        let last_input = chain.name(0).end - 2000..chain.name(0).end - 1000;
+        lose(&chain, [0]);
+        if has_lost_successor {
+            chain.append(Vec::new());
+            lose(&chain, [1]);
+        }
+        let state = chain.state(0);
+        for offset in [0, 1000, 2000, 3000].map(|distance| last_input.start - distance) {
+            assert!(found_at(&chain, offset).await.is_some(), "offset {offset} after {merges} merges");
+            assert!(find_object(&chain.bucket, KEY, &state, offset).await.unwrap().is_some());
+        }
+        chain.store.remove(&key_of(&found_at(&chain, last_input.start).await.unwrap()));
+        let last = find_last_object(&chain.bucket, KEY, &state, 0..state.tiered_end()).await.unwrap();
+        assert_eq!(last.map(|entry| (entry.name.base, entry.name.end)), Some((0, last_input.start)));
+    }
+}
