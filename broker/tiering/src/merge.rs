@@ -54,7 +54,7 @@ impl MergeRules {
     }
 
     /// Takes only the objects of the uploader that merges them. The name of the result then proves its inputs and their
-    /// substitutes, even if the result itself is lost. A backup has no use for that.
+    /// substitutes, even if the result itself is lost.
     #[must_use]
     pub fn only_from(self, uploader: Uploader) -> Self {
         Self { uploader: Some(uploader), ..self }

@@ -423,6 +423,35 @@ async fn a_backup_keeps_its_newest_unbroken_run() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_backup_whose_merged_head_is_unreadable_keeps_the_inputs() {
+    for (first_input, is_missing) in [(0, false), (0, true), (6, false), (6, true)] {
+        let mut source = Source::new("t", BucketPhase::Backup(BackupPhase::Uploading));
+        let content = |object| source.store.object(&source.path("old", object)).unwrap();
+        let decode = |object: usize| MergeInput::decode(source.key, &source.entries[object], &content(object)).unwrap();
+        let inputs: Vec<_> = (first_input..7).filter_map(decode).collect();
+        let (_, new) = odradek_tiering::decode_object(source.key, &source.entries[7].name, &content(7)).unwrap();
+        let (object, merged) = merge_objects(source.key, &inputs, (&content(7), &new), 1).unwrap().unwrap();
+        source.store.remove(&source.path("old", 7));
+        source.entries[7] = merged.entry;
+        if !is_missing {
+            source.store.insert(&source.path("old", 7), object);
+            source.flip(&source.path("old", 7), 30);
+        }
+        let (old, head) = (source.state(), merged.entry);
+        let oldest = if first_input == 0 { head } else { source.entries[0] };
+        let objects = old.objects.map(|objects| TieredObjects { head, oldest, ..objects });
+        source.apply(TieredPartitionRecord::new(source.key, &BucketState { objects, ..old }));
+
+        let outcome = source.copy(Transfer::Upload, true).await.unwrap();
+        let state = outcome.shortened[&source.key];
+        assert_eq!((state.log_start.0..state.tiered_end(), offsets(&outcome.losses)), (5..70, vec![(70, 80)]));
+        source.apply(TieredPartitionRecord::new(source.key, &state));
+        source.upload_snapshot("new", 1);
+        assert_eq!(source.verify("new").await.unwrap().loss_count, 0);
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_backup_without_an_intact_object_after_a_lost_list_continues_its_earlier_run() {
     let source = Source::new("t", BucketPhase::Backup(BackupPhase::Uploading));
     for object in [4, 5] {

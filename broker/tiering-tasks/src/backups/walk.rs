@@ -207,8 +207,8 @@ impl<'a> Walk<'a> {
 
     async fn visit_partition(&self, partition: &PartitionChain) -> Result<(), RemoteError> {
         let mut run = self.visit_chain(partition, partition.state.log_start.0).await?;
-        if let Some(end) = run.unlisted_end {
-            run = Box::pin(self.find_newer_run(partition, run, end)).await?;
+        if run.defect_after.is_some() {
+            run = Box::pin(self.find_newer_run(partition, run)).await?;
         }
         if run.defect_before.is_some() || run.defect_after.is_some() {
             self.shorten_backup(partition, run).await?;
@@ -216,20 +216,22 @@ impl<'a> Walk<'a> {
         Ok(())
     }
 
-    /// Looks for a run of a backup after `run`, among the offsets below `end` that no list leads to. Returns `run` if there is none.
+    /// Looks for a run of a backup after `run`, among the objects that no list leads to. Returns `run` if there is none.
     ///
-    /// If the head and its predecessor are missing, no list leads to any older object. So the newest intact object with a
-    /// [proof](crate::membership) takes the place of the head, and the walk begins again with its list.
-    async fn find_newer_run(
-        &self,
-        partition: &PartitionChain,
-        run: IntactRun,
-        end: Offset,
-    ) -> Result<IntactRun, RemoteError> {
+    /// No list names the inputs of an unreadable merged head. If the head and its predecessor are missing, no list leads to any older
+    /// object either. So the newest intact object with a [proof](crate::membership) takes the place of the head, and the walk begins
+    /// again with its list.
+    async fn find_newer_run(&self, partition: &PartitionChain, run: IntactRun) -> Result<IntactRun, RemoteError> {
         let (source, key, old) = (self.source, partition.key, &*partition.state);
         let start = run.ends.map_or(old.log_start.0, |(_, last)| last.name.end);
-        let find = || Box::pin(fallback::find_last_object(source, key, old, start..end));
-        let Some(head) = source.with_retries(find).await? else { return Ok(run) };
+        let find =
+            |end| source.with_retries(move || Box::pin(fallback::find_last_object(source, key, old, start..end)));
+        let mut found = find(old.tiered_end()).await?;
+        // A search sees only the last keys, which may all belong to damaged objects.
+        if let (None, Some(end)) = (found, run.unlisted_end) {
+            found = find(end).await?;
+        }
+        let Some(head) = found else { return Ok(run) };
         let state = BucketState { objects: old.objects.map(|objects| TieredObjects { head, ..objects }), ..*old };
         let shorter = PartitionChain { topic: partition.topic.clone(), key, state: Arc::new(state) };
         Ok(IntactRun { defect_after: run.defect_after, ..self.visit_chain(&shorter, start).await? })

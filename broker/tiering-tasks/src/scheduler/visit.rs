@@ -296,8 +296,7 @@ impl Scheduler {
             return None;
         }
         let min_inputs = self.context.settings.number("remote.log.merge.min.objects") as usize;
-        let rules = MergeRules::new(min_inputs, self.rules.object_bytes, &visit.settings);
-        let rules = if state.phase.is_backup() { rules } else { rules.only_from(uploader) };
+        let rules = MergeRules::new(min_inputs, self.rules.object_bytes, &visit.settings).only_from(uploader);
         let bytes = match previous {
             Some(head) => merges::memory_bytes(&rules.select(&head.list, plan.log_start, new_bytes, visit.now_ms)),
             None => 2 * rules.max_bytes().min(state.stored_bytes()) as usize,
