@@ -4,7 +4,9 @@
 //! A hole in the listing is either a lost object or an upload that never finished. Only a commit tells them apart. The metadata of
 //! either cluster can show that commit, and so can a substitute, because replicas upload substitutes only for committed records.
 use odradek_metadata::AdoptedPartition;
-use odradek_model::{BucketState, LeaderEpoch, LogStart, ObjectName, Offset, TieredObjects, TopicIdPartition};
+use odradek_model::{
+    BucketState, LeaderEpoch, LogStart, ObjectName, Offset, TieredObjects, TieredPhase, TopicIdPartition,
+};
 use odradek_tiering::bucket_manager::{ChainFinder, Evidence, ListedChain, is_expired};
 use odradek_tiering::keys::{ParsedKey, object_key, parse_key, partition_prefix};
 use odradek_tiering::substitute::is_substitute;
@@ -66,9 +68,19 @@ impl<'a> Search<'a> {
         self.trusted.is_some_and(|lost| lost.state(self.key).is_none_or(|lost| lost.generation > generation))
     }
 
+    /// The objects of the trusted snapshot, if they end above this cluster's objects.
+    fn committed_objects(&self) -> Option<TieredObjects> {
+        let lost = self.trusted?.state(self.key)?;
+        let is_ahead = lost.generation >= self.own.generation && lost.tiered_end() > self.own.tiered_end();
+        lost.objects.filter(|_| lost.phase == TieredPhase::Active && is_ahead)
+    }
+
     pub(super) async fn run(self) -> Result<AdoptedPartition, ManagerError> {
         let (bucket, key, own) = (&*self.parts.bucket, self.key, &self.own);
         let Listed { chains, highest_epoch, is_chain_deleted } = Box::pin(self.list()).await?;
+        // A shorter chain would hide the loss of the committed head, and new records would get its offsets.
+        let committed = self.committed_objects();
+        let committed_end = committed.map_or(0, |objects| objects.head.name.end);
         let without_chain = AdoptedPartition {
             key,
             generation: own.generation,
@@ -83,7 +95,7 @@ impl<'a> Search<'a> {
         let mut damaged_heads = Vec::new();
         for (index, &ListedChain { base, head, head_size }) in chains.iter().enumerate() {
             let replaces_chain = own.generation < head.generation && head.generation <= lost_generation;
-            if head.end == own.tiered_end() && !replaces_chain {
+            if head.end < committed_end || (head.end == own.tiered_end() && !replaces_chain) {
                 continue;
             }
             let substitutes = chains[index + 1..].iter().map(|later| later.head).filter(is_substitute);
@@ -117,7 +129,7 @@ impl<'a> Search<'a> {
             let (prefix, from, to) = (partition_prefix(key), base, head.end);
             warn!(%prefix, from, to, "objects do not connect to the log start; keeping them without adopting them");
         }
-        Ok(AdoptedPartition { is_chain_deleted, ..without_chain })
+        Ok(AdoptedPartition { objects: committed, is_chain_deleted, ..without_chain })
     }
 
     async fn list(&self) -> Result<Listed, ManagerError> {

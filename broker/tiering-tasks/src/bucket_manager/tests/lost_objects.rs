@@ -82,6 +82,29 @@ async fn an_adoption_keeps_all_records_whichever_run_of_objects_has_substitutes(
 }
 
 #[tokio::test(start_paused = true)]
+async fn an_adoption_reaches_the_end_of_the_snapshot_whichever_run_of_objects_is_lost() {
+    let runs = (2..8).flat_map(|first| (first + 1..=8).map(move |end| first..end));
+    for (lost, snapshot_end) in runs.flat_map(|lost| [50, 80].map(|end| (lost.clone(), end))) {
+        let mut test = Test::new();
+        test.upload_chain_of_one_leader(80);
+        test.commit(0, 30);
+        let old = test.image.clone();
+        test.commit(0, snapshot_end);
+        let conflict_id = test.restore_later(old).await;
+        for object in &test.chain[lost.clone()] {
+            test.store.remove(&test.path(object));
+        }
+        let case = format!("objects {lost:?}, snapshot up to {snapshot_end}");
+        assert!(test.adopt(conflict_id).await >= Some(snapshot_end), "{case}: {:?}", test.manager.status().problems);
+        let state = test.image.bucket_state(test.key).unwrap();
+        for offset in (0..snapshot_end).step_by(10) {
+            let batch = read_at(&test.manager.parts.bucket, test.key, state, offset).await;
+            assert_eq!(batch.is_none(), lost.contains(&(offset as usize / 10)), "{case}, offset {offset}");
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn an_adoption_takes_the_substitute_of_a_merge_that_is_newer_than_the_last_snapshot() {
     for is_truncated in [false, true] {
         let mut test = Test::new();
