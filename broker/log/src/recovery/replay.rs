@@ -64,8 +64,9 @@ impl ReplayedState {
         let is_credible = if self.trusted.end == Offset::MAX {
             epoch <= self.max_epoch && !may_be_bit_flip(stored, epoch)
         } else {
-            // After a loss of power the lower epoch wins, since one that is too high would let a short log win the election.
-            epoch < stored && self.next_epoch < Some(stored)
+            // After a loss of power the lower epoch wins, since one that is too high would let a short log win the election. But
+            // either neighbour can confirm the file.
+            epoch < stored && self.next_epoch < Some(stored) && previous.is_none_or(|(_, previous)| previous != stored)
         };
         epoch >= 0 && stored != epoch && (is_confirmed || is_credible)
     }

@@ -125,12 +125,24 @@ fn a_wrong_digit_in_the_file_does_not_raise_the_epoch_of_a_short_log() {
     }
 }
 
+/// The offsets of each damaged range.
+fn damaged_offsets(log: &Log) -> Vec<(Offset, Offset)> {
+    log.reader().damage().iter().map(|damage| (damage.offsets.start, damage.offsets.end)).collect()
+}
+
 #[test]
 fn a_lowered_epoch_does_not_condemn_the_first_batch_of_the_true_one() {
     let (log, _) = reopen(EpochFile::Torn, 0, (4, EPOCH_BYTES.end - 1, 4 ^ 2));
-    let damaged: Vec<_> =
-        log.reader().damage().iter().map(|damage| (damage.offsets.start, damage.offsets.end)).collect();
-    assert_eq!(damaged, [(8, 10)]);
+    assert_eq!(damaged_offsets(&log), [(8, 10)]);
+
+    // The same batch is the last one, and the file is intact.
+    let (disk, log) = log_with(FSYNCED_BATCHES);
+    let last_batch = log.reader().size_bytes() / 5 * 4;
+    drop(log);
+    disk.corrupt(&files(&disk, "log")[0], last_batch + EPOCH_BYTES.end as u64 - 1, 4 ^ 2);
+    disk.restart(Outage::PowerLossOfAllUnsynced);
+    let (log, _) = open(&disk, options(LogSettings::default(), false, RECOVERY_POINT, 0));
+    assert_eq!((log.state().epochs.latest(), damaged_offsets(&log)), (Some(4), vec![(8, 10)]));
 }
 
 #[test]
