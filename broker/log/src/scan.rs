@@ -2,6 +2,8 @@
 //! Iterates over the batches of a segment file, reading only headers or whole batches.
 
 use crate::batch_order::BatchOrder;
+use crate::damage::{ChecksumMatch, MAX_BATCH_BYTES, find_batch_end};
+use crate::planted::Planted;
 use odradek_disk::{DiskError, DiskFile};
 use odradek_model::{NO_SEQUENCE, Offset, Timestamp};
 use odradek_records::{Batch, BatchError, BatchHeader, ControlRecord, HEADER_BYTES};
@@ -199,8 +201,8 @@ impl<'a> BatchScanner<'a> {
     }
 
     /// As [`Self::control`], for a replay of headers in a segment that ends at `end_offset`. Verifies the checksum where corruption
-    /// would change the outcome of other batches: in what may be a marker, and before a gap, an overlap or an invalid header, which a
-    /// corrupt length or last offset causes.
+    /// would change the outcome of other batches: in what may be a marker, and before a gap or an overlap, which a corrupt length
+    /// or last offset causes. A corrupt length that leads to no valid header is an error too.
     pub(crate) fn verified_control(
         &mut self,
         header: &BatchHeader,
@@ -226,10 +228,20 @@ impl<'a> BatchScanner<'a> {
             Ok(successor) => {
                 Ok(successor.map_or(end_offset, |successor| successor.base_offset) != header.next_offset())
             }
-            // If the length is corrupt, a cut there would fall into the middle of a batch.
-            Err(ScanError::Batch(_)) => Ok(true),
+            // The scan fails at the successor. After a corrupt length, a cut there would fall into the middle of a batch.
+            Err(ScanError::Batch(_)) => self.is_valid_with_other_length(header),
             Err(ScanError::Disk(error)) => Err(error),
         }
+    }
+
+    fn is_valid_with_other_length(&mut self, header: &BatchHeader) -> Result<bool, DiskError> {
+        match self.batch(header) {
+            Ok(batch) if batch.verify().is_ok() => return Ok(false),
+            Ok(_) | Err(ScanError::Batch(_)) => {}
+            Err(ScanError::Disk(error)) => return Err(error),
+        }
+        let searched = self.position..self.end.min(self.position + MAX_BATCH_BYTES);
+        Ok(matches!(find_batch_end(self.file, *header, searched, Planted::default())?, ChecksumMatch::End(_)))
     }
 
     /// For a scan of headers: behind a large batch, reads only enough for a marker and the next header.

@@ -3,7 +3,7 @@
 //! log must keep them, and must never look more advanced than it is.
 
 use crate::harness::{NOW_MS, files, new_log, open, options, path, records};
-use odradek_disk::{Disk, Outage, SimulatedDisk, read_small_file, write_file_durably};
+use odradek_disk::{Disk, OpenMode, Outage, SimulatedDisk, read_small_file, write_file_durably};
 use odradek_log::{ExpectedLog, Log, LogOptions, LogSettings};
 use odradek_model::{LeaderEpoch, Offset};
 use odradek_records::{Compression, HEADER_BYTES};
@@ -143,6 +143,19 @@ fn a_lowered_epoch_does_not_condemn_the_first_batch_of_the_true_one() {
     disk.restart(Outage::PowerLossOfAllUnsynced);
     let (log, _) = open(&disk, options(LogSettings::default(), false, RECOVERY_POINT, 0));
     assert_eq!((log.state().epochs.latest(), damaged_offsets(&log)), (Some(4), vec![(8, 10)]));
+}
+
+#[test]
+fn a_damaged_record_before_a_torn_tail_does_not_cut_the_log() {
+    let (disk, log) = log_with(FSYNCED_BATCHES);
+    let (segment, size) = (files(&disk, "log").swap_remove(0), log.reader().size_bytes());
+    drop(log);
+    disk.corrupt(&segment, size - 2, 1);
+    let file = disk.open(&segment, OpenMode::ReadWrite).expect("opened");
+    file.write_at(&[0; 100], size).and_then(|()| file.sync()).expect("written");
+    disk.restart(Outage::PowerLossOfAllUnsynced);
+    let (log, _) = open(&disk, options(LogSettings::default(), false, RECOVERY_POINT, 0));
+    assert_eq!(log.log_end_offset(), RECOVERY_POINT);
 }
 
 #[test]
