@@ -415,6 +415,10 @@ impl ReplicaManager {
             self.record_damage(change, damage);
             if is_retry {
                 // The controller may have elected this replica meanwhile. The next start reports the damage before that.
+                tracing::error!(
+                    topic = %topic.name, partition = index,
+                    "a retry has opened a damaged log; restart this broker before you give up any of its records"
+                );
                 return (None, false);
             }
         }
