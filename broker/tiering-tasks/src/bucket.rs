@@ -119,6 +119,8 @@ pub struct Bucket {
     /// See [`Self::take_unreadable_offsets`].
     unreadable_offsets: Mutex<BTreeMap<TopicIdPartition, Range<Offset>>>,
     failing_reads: Mutex<FailingReads>,
+    /// See [`Self::is_last_rejection`].
+    last_rejection: Mutex<Option<RemoteError>>,
     pub(crate) fallbacks: KnownFallbacks,
     pool: OnceLock<ThreadPool>,
     format_check: Option<Box<dyn Precondition>>,
@@ -150,6 +152,7 @@ impl Bucket {
             unproven: Mutex::default(),
             unreadable_offsets: Mutex::default(),
             failing_reads: Mutex::new(FailingReads::new(settings)),
+            last_rejection: Mutex::default(),
             fallbacks: KnownFallbacks::default(),
             pool: OnceLock::new(),
             format_check: None,
@@ -357,6 +360,11 @@ impl Bucket {
         }
     }
 
+    /// Whether this is the latest error whose cause only a person can correct, such as a missing permission.
+    pub(crate) fn is_last_rejection(&self, error: &RemoteError) -> bool {
+        self.last_rejection.lock().as_ref() == Some(error)
+    }
+
     /// How long a request may transfer nothing.
     pub(crate) fn timeout(&self) -> Duration {
         self.timeout
@@ -409,6 +417,9 @@ impl Bucket {
                 (Operation::Get, StoreErrorKind::NotFound) => RemoteError::Missing { key: key.to_owned() },
                 (Operation::Get, StoreErrorKind::TooShort | StoreErrorKind::TooLarge) => {
                     RemoteError::Damaged { key: key.to_owned(), reason: error.reason }
+                }
+                (_, StoreErrorKind::Denied | StoreErrorKind::InvalidConfig) => {
+                    self.last_rejection.lock().insert(RemoteError::Unavailable(error.to_string())).clone()
                 }
                 _ => RemoteError::Unavailable(error.to_string()),
             },

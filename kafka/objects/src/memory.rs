@@ -65,6 +65,7 @@ struct Bucket {
     requests: BTreeMap<Operation, u64>,
     faults: StoreFaults,
     outage: Option<StoreErrorKind>,
+    refusal: Option<(Operation, String)>,
     random_state: u64,
 }
 
@@ -167,6 +168,13 @@ impl Bucket {
         }
     }
 
+    fn check_allowed(&self, operation: Operation, key: &str) -> Result<(), StoreFailure> {
+        if self.refusal.as_ref().is_some_and(|(refused, prefix)| *refused == operation && key.starts_with(prefix)) {
+            return Err(StoreErrorKind::Denied.because("the store has a simulated refusal"));
+        }
+        Ok(())
+    }
+
     fn content(&self, key: &str) -> Result<Bytes, StoreFailure> {
         check_key(key)?;
         self.objects.get(key).cloned().ok_or_else(StoreFailure::not_found)
@@ -209,6 +217,11 @@ impl MemoryStore {
     /// As [`Self::set_outage`], but only for this handle and its clones.
     pub fn set_client_outage(&self, outage: Option<StoreErrorKind>) {
         *self.client_outage.lock() = outage;
+    }
+
+    /// Denies all later requests of one kind for the keys with a prefix. One such key fails a whole deletion.
+    pub fn set_refusal(&self, refusal: Option<(Operation, String)>) {
+        self.lock().refusal = refusal;
     }
 
     /// The number of requests of this kind from all handles, including failed ones.
@@ -266,7 +279,8 @@ impl MemoryStore {
         Box::pin(async move {
             let plan = self.plan(operation);
             wait_until(plan.arrival).await;
-            let result = read(&mut self.lock());
+            let allowed = self.lock().check_allowed(operation, key);
+            let result = allowed.and_then(|()| read(&mut self.lock()));
             plan.respond(result).await.map_err(|failure| failure.during(operation, URL, key))
         })
     }
@@ -280,7 +294,11 @@ impl MemoryStore {
         Box::pin(async move {
             let plan = self.plan(operation);
             let changes = changes(&self.lock());
-            let result = changes.map(|changes| self.lock().schedule(&plan, changes));
+            let result = changes.and_then(|changes| {
+                changes.iter().try_for_each(|(key, _)| self.lock().check_allowed(operation, key))?;
+                self.lock().schedule(&plan, changes);
+                Ok(())
+            });
             plan.respond(result).await.map_err(|failure| failure.during(operation, URL, key))
         })
     }

@@ -10,7 +10,7 @@ use odradek_model::{MANAGED_REPLICATION_FACTOR, MANAGED_TOPICS, SnapshotName, To
 use odradek_platform::threads::on_blocking_thread;
 use odradek_tiering::PlantedBug;
 use odradek_tiering::bucket_manager::encode_snapshot;
-use odradek_tiering::keys::{snapshot_key, topic_prefix};
+use odradek_tiering::keys::{SNAPSHOT_PREFIX, snapshot_key, topic_prefix};
 use tracing::{info, warn};
 
 use super::space::find_shortage;
@@ -24,6 +24,13 @@ use crate::bucket_manager::snapshots::list_and_check;
 use crate::bucket_manager::{BucketManager, ManagerError, ManagerParts};
 use crate::chain::GIVEN_UP_TEXT;
 use crate::fallback::TRUSTED_TEXT;
+
+/// The restore of a topic fails once the store has rejected this number of walks at the same progress. The end of an outage can
+/// explain one. With five attempts in each walk, this takes 15 seconds by default.
+const MAX_REJECTED_WALKS: u32 = 2;
+/// The same for all failures, including timeouts and server errors. Even if chance fails every second walk, this number of them
+/// in a row happens once in a million times.
+const MAX_FAILED_WALKS: u32 = 20;
 
 /// Copies the chosen backup into the cluster's own prefix, and commits the plan.
 pub(super) async fn copy_cluster(manager: &BucketManager) -> Result<(), ManagerError> {
@@ -52,7 +59,9 @@ pub(super) async fn copy_cluster(manager: &BucketManager) -> Result<(), ManagerE
     if let Some(shortage) = find_shortage(parts, target, &chains, &replicas).await? {
         return Err(ManagerError::Other(shortage));
     }
-    let outcome = copy_objects(manager, &backup.bucket, target, &chains).await?;
+    let copied = copy_objects(manager, &backup.bucket, target, &chains).await;
+    let outcome =
+        copied.map_err(|error| ManagerError::Other(describe_failed_walk(&error, "`acceptLoss` or --accept-loss")))?;
     if Box::pin(backups.superseding_snapshot(&source.choice, &backup, &outcome)).await?.is_some() {
         info!(source = %backup.cluster, "the source has deleted expired objects; continuing with its newest snapshot");
         return Ok(());
@@ -138,7 +147,30 @@ pub(super) async fn copy_topic(manager: &BucketManager, id: TopicId) -> Result<(
     if let Some(shortage) = find_shortage(parts, target, &chains, &replicas).await? {
         return fail_topic(manager, id, &shortage).await;
     }
-    let outcome = copy_objects(manager, &parts.bucket, target, &chains).await?;
+    let (mut done_before, mut failures, mut rejections) = (0, 0, 0);
+    let outcome = loop {
+        let error = match copy_objects(manager, &parts.bucket, target, &chains).await {
+            Ok(outcome) => break outcome,
+            Err(error) => error,
+        };
+        let is_rejection = parts.bucket.is_last_rejection(&error);
+        // The command line stops waiting at a problem, and would then miss the outcome that soon follows a rejection.
+        if !is_rejection {
+            show_problem(manager, Some(&error.to_string()));
+        }
+        // No other topic could be restored during an outage either, so the restore then waits.
+        if !Box::pin(is_snapshot_readable(&parts.bucket)).await {
+            return Err(error.into());
+        }
+        let done = manager.progress.lock().restore.done;
+        if done != done_before {
+            (done_before, failures, rejections) = (done, 0, 0);
+        }
+        (failures, rejections) = (failures + 1, rejections + u32::from(is_rejection));
+        if rejections == MAX_REJECTED_WALKS || failures == MAX_FAILED_WALKS {
+            return fail_topic(manager, id, &describe_failed_walk(&error, "--accept-loss")).await;
+        }
+    };
     if outcome.loss_count > 0 && !target.accepts_loss {
         return fail_topic(manager, id, &describe_unaccepted_losses(&outcome, "--accept-loss")).await;
     }
@@ -149,6 +181,13 @@ pub(super) async fn copy_topic(manager: &BucketManager, id: TopicId) -> Result<(
         Ok(_) => Ok(()),
         Err(reason) => fail_topic(manager, id, &reason).await,
     }
+}
+
+/// Whether the store lists and returns a snapshot, which shows that it has no outage.
+async fn is_snapshot_readable(bucket: &Bucket) -> bool {
+    let Ok(page) = bucket.with_retries(|| bucket.list(SNAPSHOT_PREFIX, None)).await else { return false };
+    let Some(snapshot) = page.last() else { return false };
+    bucket.with_retries(|| bucket.get(&snapshot.key, 0..1)).await.is_ok()
 }
 
 /// Fails if the new id has other objects than the copies of earlier attempts. The restore then has to wait, since both its
@@ -198,6 +237,14 @@ async fn copy_objects(
         }
     }
     Ok(outcome)
+}
+
+/// A refusal says nothing about an object, so accepted losses do not cover it. A person has to delete the object first.
+fn describe_failed_walk(error: &RemoteError, option: &str) -> String {
+    format!(
+        "a request to the store keeps failing; correct the cause, or, if an object can never be read again, delete it and \
+         use {option}: {error}"
+    )
 }
 
 /// The advice comes first, because a long text is cut off.

@@ -12,7 +12,7 @@ use odradek_metadata::{
 use odradek_model::{
     BackupPhase, BrokerId, BucketPhase, LeaderEpoch, OFFSETS_TOPIC, RESTORE_TOPIC, TieredPhase, TopicIdPartition,
 };
-use odradek_objects::StoreErrorKind;
+use odradek_objects::{Operation, StoreErrorKind};
 use odradek_peers::controller::{CommittedReply, ControllerInbox, ControllerStatus, NodeEvent, channel};
 use odradek_wire::private::{BackupStepRequest, BackupStepResponse};
 use parking_lot::Mutex;
@@ -282,6 +282,9 @@ async fn a_deleted_topic_returns_under_a_new_id_after_an_outage() {
         test.source.store.set_outage(Some(StoreErrorKind::Unavailable));
         test.expect(RestoreStage::Copying, "outage").await;
         test.source.store.set_outage(None);
+        test.source.store.set_refusal(Some((Operation::Get, String::new())));
+        test.expect(RestoreStage::Copying, "refusal").await;
+        test.source.store.set_refusal(None);
         test.expect(RestoreStage::Done, "").await;
         assert_eq!(test.image.topic("again").unwrap().bucket_state(0).unwrap().phase, phase);
         test.source.image = test.image;
@@ -326,4 +329,38 @@ async fn the_restore_of_a_cluster_names_a_broker_that_stays_down() {
     test.run_for(25).await;
     assert_eq!(test.manager.progress.lock().restore.problem, None);
     test.expect(RestoreStage::Downloading, "broker 1 is down").await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_refused_object_is_named_and_counts_as_lost_only_after_a_person_has_deleted_it() {
+    let phases = [BucketPhase::Tiered(TieredPhase::Active), BucketPhase::Backup(BackupPhase::Uploading)];
+    for (phase, object) in phases.into_iter().flat_map(|phase| (0..8).map(move |object| (phase, object))) {
+        let mut topic = Test::topic(phase, " accept-loss");
+        let mut cluster = Test::cluster(Source::new("t", phase), |restore| restore.choice.accepts_loss = true);
+        let [in_topic, in_cluster] = [&topic, &cluster].map(|test| {
+            let path = test.source.path("old", object);
+            test.source.store.set_refusal(Some((Operation::Get, path.clone())));
+            path
+        });
+        topic.expect(RestoreStage::Failed, "").await;
+        let message = &topic.image.topic_restore().unwrap().messages[0];
+        assert!(
+            [in_topic.as_str(), "simulated refusal", "delete it"].iter().all(|part| message.contains(part)),
+            "{message}"
+        );
+
+        for part in [in_cluster.as_str(), "simulated refusal", "delete it"] {
+            cluster.expect(RestoreStage::Copying, part).await;
+        }
+        cluster.source.store.set_refusal(None);
+        cluster.source.store.remove(&in_cluster);
+        cluster.expect(RestoreStage::Done, "").await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_restore_of_a_topic_fails_if_the_store_refuses_its_copies() {
+    let mut test = Test::topic(BucketPhase::Tiered(TieredPhase::Active), "");
+    test.source.store.set_refusal(Some((Operation::Put, format!("old/{:032x}/", 999))));
+    test.expect(RestoreStage::Failed, "").await;
 }

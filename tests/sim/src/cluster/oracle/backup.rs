@@ -271,6 +271,14 @@ impl ClusterHistory {
         }
     }
 
+    /// Expects the deleted topic under another id, after its first restore has failed.
+    pub(in crate::cluster) fn expect_other_id(&mut self, id: TopicId) {
+        for (key, mut history) in std::mem::take(&mut self.partitions) {
+            history.is_deleted = false;
+            self.partitions.insert(TopicIdPartition { topic: id, ..key }, history);
+        }
+    }
+
     /// The recovery point that holds for a partition. A switch withdraws the points that were reported before it, so only the
     /// point in the restored snapshot counts then.
     pub(in crate::cluster) fn recovery_point(

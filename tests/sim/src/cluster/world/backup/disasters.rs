@@ -13,6 +13,7 @@ use uuid::Uuid;
 
 use crate::cluster::oracle::Oracle;
 use crate::cluster::profile::{BackupProfile, TieredProfile, TieredWorkload};
+use crate::cluster::store::REFUSAL_MESSAGE;
 use crate::cluster::verifier::verify;
 use crate::cluster::workload::queue::{JOBS, JobProducer, Phase, QueueClient, Role};
 use crate::cluster::workload::{Client, TRANSACTIONAL};
@@ -229,18 +230,36 @@ impl World {
         self.await_brokers()?;
         // Late batches of the first transaction protocol identify their topic by its name, and would add records.
         let keeps_name = name != TRANSACTIONAL && self.sim.random.per_mille(500);
-        let request = format!("{name} {} {}", if keeps_name { name.as_str() } else { "restored" }, id.0.simple());
+        let names = format!("{name} {}", if keeps_name { name.as_str() } else { "restored" });
         self.resume_faults(RESTORE_FAULTS_MS);
+        self.request_restore(&names, id)?;
+        if let Err(violation) = self.await_restore() {
+            // Only a refusal may fail the restore, and the topic must then still be there for a second attempt.
+            let message = self.newest_image.topic_restore().and_then(|restore| restore.messages.first());
+            if violation.kind != ViolationKind::RestoreFailed
+                || message.is_none_or(|text| !text.contains(REFUSAL_MESSAGE))
+            {
+                return Err(violation);
+            }
+            let second_id = self.new_topic_id();
+            self.backup.history.expect_other_id(second_id);
+            self.request_restore(&names, second_id)?;
+            self.await_restore()?;
+        }
+        self.check_restored_topic()?;
+        self.verify_backup()
+    }
+
+    /// `names` contains the name of the deleted topic, and the name of the new one.
+    fn request_restore(&mut self, names: &str, id: TopicId) -> Result<(), Violation> {
+        let request = format!("{names} {}", id.0.simple());
         self.retry(|world| {
-            if world.newest_image.topic_restore().is_some() {
+            if world.newest_image.topic_restore().is_some_and(|restore| restore.id == id) {
                 return Ok(());
             }
             let settings = vec![(RESTORE_TOPIC.to_owned(), Some(request.clone()))];
             world.alter_settings(SettingsResource::Broker(BrokerSettingsScope::AllBrokers), settings);
             Err(Violation::new(ViolationKind::RestoreFailed, format!("the controller does not accept {request:?}")))
-        })?;
-        self.await_restore()?;
-        self.check_restored_topic()?;
-        self.verify_backup()
+        })
     }
 }
