@@ -29,7 +29,7 @@ use odradek_peers::controller::{ControllerError, ControllerHandle};
 use odradek_platform::clock::{Clock, Random};
 use odradek_replication_tasks::MetadataCache;
 use odradek_tiering::PlantedBug;
-use odradek_tiering::bucket_manager::{Findings, Rounds};
+use odradek_tiering::bucket_manager::{Comparisons, Findings, Rounds};
 use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
@@ -125,6 +125,7 @@ struct Progress {
     /// The time of the last snapshot, or of the term's start; `None` between terms.
     snapshot_at: Option<MonotonicTime>,
     rounds: Rounds,
+    comparisons: Comparisons,
     findings: Findings,
     delete_lag_bytes: u64,
     /// The last error of each loop whose latest attempt has failed, by the description of its work.

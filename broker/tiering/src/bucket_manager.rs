@@ -14,6 +14,7 @@
 //! whole listing.
 
 mod chain_finder;
+mod comparisons;
 mod cuts;
 mod duplicates;
 mod evidence;
@@ -23,6 +24,7 @@ mod rounds;
 mod snapshot;
 
 pub use chain_finder::{ChainFinder, ListedChain, TooManyChains};
+pub use comparisons::Comparisons;
 pub use cuts::{Cuts, FlushStage, flushed_end};
 pub use duplicates::{duplicated_until, is_duplicate};
 pub use evidence::{Evidence, is_expired};

@@ -4,11 +4,14 @@
 //! The proof is the same as for an orphan: the object is not in the chain of a snapshot that is old enough, and that chain
 //! contains each of its batches. But one read of a merged object serves for all its inputs. Whatever is not proven here is left
 //! to the full listing, which also reports it.
+use std::time::Duration;
+
 use bytes::Bytes;
 use odradek_model::{ObjectEntry, ObjectName, Offset};
 use odradek_tiering::bucket_manager::is_duplicate;
 use odradek_tiering::keys::{ParsedKey, object_key, parse_key, partition_prefix};
 use odradek_tiering::merge::MAX_MERGED_BYTES;
+use tokio::time::Instant;
 
 use super::orphans::LiveChain;
 use super::requests::Listing;
@@ -28,28 +31,45 @@ struct Cursor {
 }
 
 impl LiveChain<'_> {
-    /// Deletes the duplicates of the chain's small objects, from the object that contains `from` on.
-    pub(super) async fn delete_replaced(&self, term: Term, from: Offset) -> Result<(), ManagerError> {
+    /// Deletes the duplicates of the chain's small objects, from the object that contains `from` on. If that takes longer than
+    /// `turn`, it returns the offset from which the next turn continues.
+    pub(super) async fn delete_replaced(
+        &self,
+        term: Term,
+        from: Offset,
+        turn: Duration,
+    ) -> Result<Option<Offset>, ManagerError> {
         let (parts, generation) = (&self.manager.parts, self.state.generation);
+        let started = Instant::now();
         let first = self.entry_at(from).await?;
         // No object ends at 0, so this key sorts before all objects with that base.
         let before_first = object_key(self.key, &ObjectName { end: 0, ..first.name });
         let prefix = partition_prefix(self.key);
         let mut listing = Listing::new(parts, &prefix).after(before_first);
         let (mut cursor, mut has_ended) = (Cursor { entries: vec![first], batches: None }, false);
+        let (mut has_advanced, mut next) = (false, None);
         while !has_ended && let Some(page) = listing.next_page().await? {
             let mut duplicates = Vec::new();
             for listed in page {
                 let ParsedKey::Object(_, name) = parse_key(&listed.key) else { continue };
                 has_ended = name.generation != generation || name.base >= self.state.tiered_end();
-                if !has_ended && Box::pin(self.is_replaced(&mut cursor, name, listed.size)).await? {
+                // The next turn begins with a whole object of the chain, so it would repeat a turn that has achieved nothing.
+                has_advanced |= name.base >= first.name.end;
+                if !has_ended && has_advanced && started.elapsed() >= turn {
+                    (has_ended, next) = (true, Some(name.base));
+                }
+                if has_ended {
+                    break;
+                }
+                if Box::pin(self.is_replaced(&mut cursor, name, listed.size)).await? {
                     duplicates.push(listed.key);
+                    has_advanced = true;
                 }
             }
             self.manager.check_term(term)?;
             parts.bucket.with_retries(|| parts.bucket.delete(&duplicates)).await?;
         }
-        Ok(())
+        Ok(next)
     }
 
     /// Whether another object of the chain contains each batch of a listed object.

@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 //! The bucket manager with a bucket in memory and the controller's real decisions, on a paused clock.
 mod backup;
+mod isolation;
 mod lost_objects;
 mod merges;
 

@@ -61,6 +61,12 @@ impl Findings {
         self.unknown_key = self.unknown_key.take().or(earlier.unknown_key);
     }
 
+    /// Keeps the earlier findings about the partitions that a complete listing has not examined.
+    pub fn keep_unexamined(&mut self, earlier: Self, is_unexamined: impl Fn(TopicIdPartition) -> bool) {
+        let objects = earlier.objects.into_iter().filter(|((key, _), _)| is_unexamined(*key));
+        self.objects.extend(objects.take(MAX_FINDINGS - self.objects.len()));
+    }
+
     /// Drops the findings that the current metadata has made obsolete, for example with a higher log start.
     pub fn drop_obsolete(&mut self, image: &Image) {
         self.objects.retain(|(key, name), _| image.bucket_state(*key).is_some_and(|state| !is_expired(state, name)));

@@ -11,19 +11,21 @@ use crate::keys::{SNAPSHOT_PREFIX, partition_prefix, topic_prefix};
 
 /// What a round lists.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum RoundPlan {
-    /// The whole bucket, with a search for orphans and missing objects.
-    Full,
-    /// Only these prefixes, in which keys may have expired since the last complete round.
-    Expired(Vec<String>),
+pub struct RoundPlan {
+    /// The prefixes in which keys may have expired since the last complete round. The snapshots come first.
+    pub prefixes: Vec<String>,
+    /// Whether the round then lists the whole bucket, with a search for orphans and missing objects.
+    pub is_full: bool,
 }
 
-/// What the last complete round has covered. A round that fails changes nothing here, so the next one repeats its work.
+/// What the last complete round has covered. A round that ends early changes nothing here, so the next one repeats its work.
 #[derive(Debug, Default)]
 pub struct Rounds {
     last_full: Option<MonotonicTime>,
     partitions: BTreeMap<TopicIdPartition, DeletedPart>,
     deleted_topics: BTreeSet<TopicId>,
+    /// The prefixes of the topics and partitions whose expired objects that round could not list or delete.
+    failed_prefixes: BTreeSet<String>,
 }
 
 /// The state up to which a partition's expired objects are deleted.
@@ -60,20 +62,21 @@ impl Rounds {
 
     /// Plans the round that judges by `evidence`.
     pub fn plan(&self, evidence: &Evidence, now: MonotonicTime, full_interval_ms: i64) -> RoundPlan {
-        if self.last_full.is_none_or(|last| now.millis_since(last) >= full_interval_ms) {
-            return RoundPlan::Full;
-        }
-        let mut prefixes = vec![SNAPSHOT_PREFIX.to_owned()];
+        let mut prefixes = self.failed_prefixes.clone();
+        prefixes.remove(SNAPSHOT_PREFIX);
         let deleted = evidence.deleted_topics.keys().filter(|id| !self.deleted_topics.contains(*id));
         prefixes.extend(deleted.copied().map(topic_prefix));
         for (key, (state, _)) in &evidence.partitions {
             if self.partitions.get(key).map_or(FIRST_START, |deleted| deleted.start)
                 != (state.generation, state.log_start)
             {
-                prefixes.push(partition_prefix(*key));
+                prefixes.insert(partition_prefix(*key));
             }
         }
-        RoundPlan::Expired(prefixes)
+        RoundPlan {
+            prefixes: [SNAPSHOT_PREFIX.to_owned()].into_iter().chain(prefixes).collect(),
+            is_full: self.last_full.is_none_or(|last| now.millis_since(last) >= full_interval_ms),
+        }
     }
 
     /// The partitions in which merges have replaced objects since the last complete round. Each comes with an offset in the
@@ -89,13 +92,24 @@ impl Rounds {
         merged.collect()
     }
 
-    /// Records that the round which began at `started` has done all of its work.
-    pub fn complete(&mut self, evidence: &Evidence, plan: &RoundPlan, started: MonotonicTime) {
-        if *plan == RoundPlan::Full {
+    /// Records that the round which began at `started` has deleted all expired objects, except below the `failed` prefixes.
+    pub fn complete(
+        &mut self,
+        evidence: &Evidence,
+        plan: &RoundPlan,
+        started: MonotonicTime,
+        failed: BTreeSet<String>,
+    ) {
+        if plan.is_full {
             self.last_full = Some(started);
         }
-        self.partitions = evidence.partitions.iter().map(|(key, (state, _))| (*key, DeletedPart::new(state))).collect();
+        let parts = evidence.partitions.iter().map(|(key, (state, _))| {
+            let unchanged = self.partitions.get(key).filter(|_| failed.contains(&partition_prefix(*key)));
+            (*key, unchanged.copied().unwrap_or_else(|| DeletedPart::new(state)))
+        });
+        self.partitions = parts.collect();
         self.deleted_topics = evidence.deleted_topics.keys().copied().collect();
+        self.failed_prefixes = failed;
     }
 
     /// An estimate of the bytes that have expired by the current image, but are not deleted yet. It leaves out partitions

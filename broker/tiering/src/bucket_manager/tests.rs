@@ -190,14 +190,29 @@ fn a_deleted_topic_is_forgotten_only_when_it_is_old_and_its_prefix_is_empty() {
 fn between_full_rounds_only_changed_partitions_are_listed() {
     let [before, after] = [15, 35].map(|start| Evidence::new(&image(start), SNAPSHOT));
     let mut rounds = Rounds::new(&image(15));
-    assert_eq!(rounds.plan(&before, MonotonicTime(0), 100), RoundPlan::Full);
-    rounds.complete(&before, &RoundPlan::Full, MonotonicTime(0));
-    assert_eq!(rounds.plan(&before, MonotonicTime(99), 100), RoundPlan::Expired(vec![SNAPSHOT_PREFIX.to_owned()]));
+    let plan = rounds.plan(&before, MonotonicTime(0), 100);
+    assert!(plan.is_full);
+    rounds.complete(&before, &plan, MonotonicTime(0), [].into());
+    let idle = RoundPlan { prefixes: vec![SNAPSHOT_PREFIX.to_owned()], is_full: false };
+    assert_eq!(rounds.plan(&before, MonotonicTime(99), 100), idle);
     let plan = rounds.plan(&after, MonotonicTime(99), 100);
-    assert_eq!(plan, RoundPlan::Expired(vec![SNAPSHOT_PREFIX.to_owned(), partition_prefix(KEY)]));
+    assert_eq!(plan, RoundPlan { prefixes: vec![SNAPSHOT_PREFIX.to_owned(), partition_prefix(KEY)], is_full: false });
+    rounds.complete(&after, &plan, MonotonicTime(99), [partition_prefix(KEY)].into());
+    assert_eq!(rounds.plan(&after, MonotonicTime(99), 100), plan);
     assert_eq!([image(15), image(35), Image::empty()].map(|image| rounds.delete_lag_bytes(&image)), [0, 200, 400]);
-    rounds.complete(&after, &plan, MonotonicTime(99));
-    assert_eq!(rounds.plan(&after, MonotonicTime(100), 100), RoundPlan::Full);
+    rounds.complete(&after, &plan, MonotonicTime(99), [].into());
+    assert_eq!(rounds.plan(&after, MonotonicTime(100), 100), RoundPlan { is_full: true, ..idle });
+}
+
+#[test]
+fn topics_take_turns_in_comparisons_and_a_waiting_partition_keeps_its_place() {
+    let (second, mut comparisons) = (TopicIdPartition { partition: 1, ..KEY }, Comparisons::default());
+    for (key, from) in [(KEY, 7), (second, 8), (DELETED, 9), (KEY, 20), (second, 3)] {
+        comparisons.push(key, from);
+    }
+    assert_eq!(comparisons.pop(), Some((KEY, 7)));
+    comparisons.push(KEY, 10);
+    assert_eq!(std::iter::from_fn(|| comparisons.pop()).collect::<Vec<_>>(), [(DELETED, 9), (second, 3), (KEY, 10)]);
 }
 
 #[test]

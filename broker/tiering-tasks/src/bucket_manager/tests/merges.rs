@@ -9,7 +9,7 @@ use super::*;
 
 impl Test {
     /// Stores an object that contains these objects, of which only the last one is new.
-    fn merge(&self, inputs: &[ObjectEntry], new: &Footer) -> Footer {
+    pub(super) fn merge(&self, inputs: &[ObjectEntry], new: &Footer) -> Footer {
         let key_of = |entry: &ObjectEntry| format!("c/{}", object_key(self.key, &entry.name));
         let read = |entry: &ObjectEntry| {
             MergeInput::decode(self.key, entry, &self.store.object(&key_of(entry)).unwrap()).unwrap().unwrap()
