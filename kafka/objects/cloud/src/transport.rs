@@ -90,12 +90,7 @@ impl Transport {
             return Err(failure);
         }
         check_encryption(request, &headers)?;
-        if let Some(missing) = request.extensions().get::<Arc<MissingFeatures>>()
-            && request.headers().contains_key(CRC_HEADER)
-            && !headers.contains_key(CRC_HEADER)
-        {
-            missing.insert(Feature::Crc);
-        }
+        check_crc(request, &headers)?;
         let body = match request.extensions().get::<Expected>() {
             Some(Expected::Range(range)) => read_range(&mut pending, range).await?,
             Some(&Expected::Object { max_bytes }) => {
@@ -184,7 +179,28 @@ fn check_encryption(request: &HttpRequest, response: &HeaderMap) -> Result<(), S
              SSE-KMS, or remove the key from the settings",
         ));
     }
+    // S3 responds with the key's ARN even if the request names an id or an alias, so only two ARNs of keys can be compared.
+    let [wanted, used] = [request.headers(), response]
+        .map(|headers| Some(header(headers, "x-amz-server-side-encryption-aws-kms-key-id")?.split_once(":key/")?.1));
+    if wanted.zip(used).is_some_and(|(wanted, used)| !wanted.eq_ignore_ascii_case(used)) {
+        return Err(InvalidConfig.because(
+            "the store has encrypted the object with another KMS key than the requested one; check the bucket's \
+             encryption and any proxy",
+        ));
+    }
     Ok(())
+}
+
+/// Notes a server that does not verify the CRC of an upload. If it responds with another CRC, it may have stored other bytes.
+fn check_crc(request: &HttpRequest, response: &HeaderMap) -> Result<(), StoreFailure> {
+    let (sent, confirmed) = (header(request.headers(), CRC_HEADER), header(response, CRC_HEADER));
+    if sent.is_none() || sent == confirmed {
+        return Ok(());
+    }
+    if let Some(missing) = request.extensions().get::<Arc<MissingFeatures>>() {
+        missing.insert(Feature::Crc);
+    }
+    if confirmed.is_some() { Err(unusable("contains another checksum than the upload")) } else { Ok(()) }
 }
 
 fn is_copy(request: &HttpRequest) -> bool {

@@ -42,14 +42,41 @@ async fn a_server_that_rejects_checksum_headers_gets_signed_uploads_and_single_d
 
 #[tokio::test]
 async fn the_crc_is_used_only_while_the_server_confirms_it() {
-    for (headers, second) in [(format!("{ETAG}{CRC}a\r\n"), (true, false)), (ETAG.to_owned(), (false, true))] {
-        let server = ScriptedServer::start(move |_| response(200, &headers, "")).await;
+    for (is_confirmed, second) in [(true, (true, false)), (false, (false, true))] {
+        let server = ScriptedServer::start(move |head| {
+            let crc = head.lines().find(|line| is_confirmed && line.starts_with(CRC));
+            response(200, &crc.map_or_else(|| ETAG.to_owned(), |crc| format!("{ETAG}{crc}\r\n")), "")
+        })
+        .await;
         let store = server.store("s3");
         for key in ["a", "b"] {
             store.put(key, chunks("abc")).await.unwrap();
         }
         assert_eq!(checksums(&server).await, [(true, false), second]);
     }
+}
+
+#[tokio::test]
+async fn an_upload_is_repeated_with_a_signature_if_the_server_responds_with_another_crc() {
+    let server = ScriptedServer::start(|_| response(200, &format!("{ETAG}{CRC}AAAAAAAAAAA=\r\n"), "")).await;
+    let store = server.store("s3");
+    store.put("a", chunks("abc")).await.unwrap();
+    assert_eq!(checksums(&server).await, [(true, false), (false, true)]);
+}
+
+#[tokio::test]
+async fn an_upload_fails_if_the_server_names_another_kms_key_than_the_requested_arn() {
+    let server = ScriptedServer::start(|_| {
+        let encryption = "x-amz-server-side-encryption";
+        let headers = format!("{ETAG}{encryption}: aws:kms\r\n{encryption}-aws-kms-key-id: arn:aws:kms:eu:1:key/a\r\n");
+        response(200, &headers, "")
+    })
+    .await;
+    let store = |key: &str| CloudStore::new(StoreConfig { kms_key_id: Some(key.into()), ..server.config("s3") });
+    for key in ["a", "alias/b", "arn:aws:kms:eu:1:alias/b", "arn:aws:kms:eu:1:key/a"] {
+        store(key).put("a", chunks("abc")).await.unwrap();
+    }
+    assert_fails(store("arn:aws:kms:eu:1:key/b").put("a", chunks("abc")).await, InvalidConfig, "another KMS key");
 }
 
 #[tokio::test]
