@@ -4,14 +4,15 @@
 //! *Securing* an offset means reading the footer of its object, and on request its blocks. If that object is missing or damaged, or no list leads to it, the
 //! replica looks for a [substitute](odradek_tiering::substitute), and otherwise uploads one from its log. Local deletion, the
 //! restart of a log and the removal of a moved replica all secure their records here.
+use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use odradek_log::{DamageKind, LogDamage, LogReader, ProducerSnapshot, ReadError};
+use odradek_log::{DamageKind, LogDamage, LogReader, ReadError};
 use odradek_metadata::BrokerSettings;
-use odradek_model::{BucketState, ObjectEntry, Offset, PARTITION_EPOCH_JUMP, Planted, TopicIdPartition};
+use odradek_model::{BucketState, ObjectEntry, Offset, PARTITION_EPOCH_JUMP, Planted, Timestamp, TopicIdPartition};
 use odradek_platform::clock::{Clock, Random};
 use odradek_platform::threads::on_blocking_thread;
 use odradek_replication_tasks::{LocalLog, MetadataCache, SecureError, SecureRequest};
@@ -24,6 +25,7 @@ use tokio::time::Instant;
 
 use crate::bucket::{Bucket, RemoteError};
 use crate::log_reads::{FillError, fill, local_producers};
+use crate::uploads::SentObject;
 use crate::{chain, fallback};
 
 /// A step begins no further object after this time, so that its progress shows before the deletion counts as stalled.
@@ -40,8 +42,12 @@ pub(crate) struct Safeguard {
     /// The limit for the batches of a substitute. A read of blocks takes up to half as much.
     pub(crate) max_bytes: usize,
     /// Held while a substitute is in memory. Waiting replicas take turns.
-    pub(crate) turn: Mutex<()>,
+    pub(crate) turn: Mutex<UnverifiedSubstitutes>,
 }
+
+/// The substitutes that were sent but not read back intact, by partition and first offset. The next attempt repeats such an
+/// object under its key, so that a store which damages every upload does not collect an object for each attempt.
+type UnverifiedSubstitutes = BTreeMap<(TopicIdPartition, Offset), SentObject>;
 
 /// An unreadable object, or the last one of a group that no list describes.
 #[derive(Clone, Copy)]
@@ -57,6 +63,8 @@ enum Obstacle {
     NoRecords,
     #[error("the log may be older than an adoption")]
     BeforeAdoption,
+    #[error("the store has accepted the substitute, but {0}")]
+    NotStored(RemoteError),
     #[error(transparent)]
     Store(#[from] RemoteError),
     #[error(transparent)]
@@ -125,7 +133,7 @@ impl Safeguard {
         let (bucket, key, state) = (&*self.bucket, request.key, &*request.state);
         let known = bucket.fallbacks.get(key, state, offset).filter(|entry| is_substitute(&entry.name));
         if let Some(entry) = known
-            && self.is_intact(request, &entry, offset).await?
+            && self.is_intact(key, &entry).await?
         {
             return Ok(entry.name.end);
         }
@@ -144,7 +152,7 @@ impl Safeguard {
             }
         }
         let Some(entry) = entries.first().copied() else { return Ok(request.offsets.end) };
-        match self.verify(request, &entry, offset).await {
+        match self.verify(key, &entry, offset < request.verify_end).await {
             Ok(()) => Ok(entry.name.end),
             Err(error @ RemoteError::Unavailable(_)) => Err(error),
             Err(error) => {
@@ -153,23 +161,24 @@ impl Safeguard {
         }
     }
 
-    /// Reads the footer of the object that contains `offset`. Reads all its blocks too if the request asks for that, or if they
-    /// arrive together with the footer. An object that was given up passes, and so does a gap.
-    async fn verify(&self, request: &SecureRequest, entry: &ObjectEntry, offset: Offset) -> Result<(), RemoteError> {
-        let (bucket, key, ObjectEntry { name, size, record_bytes, .. }) = (&*self.bucket, request.key, *entry);
+    /// Reads the footer of an object. Reads all its blocks too if the caller asks for that, or if they arrive together with the
+    /// footer. An object that was given up passes, and so does a gap.
+    async fn verify(&self, key: TopicIdPartition, entry: &ObjectEntry, reads_blocks: bool) -> Result<(), RemoteError> {
+        let (bucket, ObjectEntry { name, size, record_bytes, .. }) = (&*self.bucket, *entry);
         if record_bytes == 0 {
             return Ok(());
         }
-        let blocks = if offset < request.verify_end || size <= FOOTER_READ_BYTES { name.base..name.end } else { 0..0 };
+        let blocks = if reads_blocks || size <= FOOTER_READ_BYTES { name.base..name.end } else { 0..0 };
         match Box::pin(chain::verify_blocks(bucket, key, (name, size), blocks, self.max_bytes / 2)).await {
             Err(RemoteError::Damaged { .. }) if chain::is_given_up(bucket, key, &name).await == Ok(true) => Ok(()),
             result => result.map(drop),
         }
     }
 
-    /// Verifies a substitute, and reports it if it is unreadable too.
-    async fn is_intact(&self, request: &SecureRequest, entry: &ObjectEntry, from: Offset) -> Result<bool, RemoteError> {
-        let verified = self.verify(request, entry, from).await;
+    /// Verifies all blocks of a substitute, and reports it if it is unreadable too. Its footer is not enough, because a failed
+    /// attempt can leave a damaged substitute behind, which a reader may have remembered.
+    async fn is_intact(&self, key: TopicIdPartition, entry: &ObjectEntry) -> Result<bool, RemoteError> {
+        let verified = self.verify(key, entry, true).await;
         Ok(chain::if_readable(verified.inspect_err(|error| self.bucket.report_unreadable(error)))?.is_some())
     }
 
@@ -206,7 +215,7 @@ impl Safeguard {
                 // Such a log never supplies a substitute, so whatever readers can use has to suffice.
                 if matches!(reason, Obstacle::BeforeAdoption)
                     && let Some(entry) = Box::pin(fallback::find(bucket, key, state, offset)).await?
-                    && self.is_intact(request, &entry, offset).await?
+                    && self.is_intact(key, &entry).await?
                 {
                     return Ok(entry.name.end);
                 }
@@ -216,6 +225,7 @@ impl Safeguard {
         }
     }
 
+    /// Uploads a substitute, and succeeds only after it has read all of it back.
     async fn upload(
         &self,
         request: &SecureRequest,
@@ -226,23 +236,13 @@ impl Safeguard {
         let (key, state) = (request.key, Arc::clone(&request.state));
         let topic_name = self.check_cluster(key, log)?;
         let trusted_end = self.find_trusted_end(request, log).await?;
-        let _turn = self.turn.lock().await;
-        let now_ms = self.clock.now_ms();
-        let parts = DraftParts {
-            key,
-            topic_name,
-            position: ChainPosition { generation: state.generation, base: offset, previous: None },
-            leader_epoch: SUBSTITUTE_EPOCH,
-            id: substitute_id(&lost.entry.name, self.random.number()),
-            log_start: state.log_start,
-            epochs: log.epochs.clone(),
-            producers: ProducerSnapshot::default(),
-            producer_expiration_ms: self.settings.number("producer.id.expiration.ms"),
-            now_ms,
-        };
+        let mut unverified = self.turn.lock().await;
+        let earlier = unverified.get(&(key, offset)).copied();
+        let (new_id, now_ms) = (substitute_id(&lost.entry.name, self.random.number()), self.clock.now_ms());
+        let producer_expiration_ms = self.settings.number("producer.id.expiration.ms");
         let (log, max_bytes) = (log.clone(), self.max_bytes);
         let block_bytes = self.settings.number("remote.log.block.bytes") as usize;
-        let build = move || -> Result<(Bytes, ObjectEntry), Obstacle> {
+        let build_as = move |id: u64, now_ms: Timestamp| -> Result<(Bytes, ObjectEntry), Obstacle> {
             let reader = &log.reader;
             let open = local_producers(reader, trusted_end, now_ms)?;
             let up_to = open.open_transactions().map(|(_, first)| first).fold(trusted_end, Offset::min);
@@ -254,7 +254,18 @@ impl Safeguard {
                     "the log has other batches than the bucket, probably because of compaction",
                 ));
             }
-            let parts = DraftParts { producers: local_producers(reader, offset, now_ms)?, ..parts };
+            let parts = DraftParts {
+                key,
+                topic_name: topic_name.clone(),
+                position: ChainPosition { generation: state.generation, base: offset, previous: None },
+                leader_epoch: SUBSTITUTE_EPOCH,
+                id,
+                log_start: state.log_start,
+                epochs: log.epochs.clone(),
+                producers: local_producers(reader, offset, now_ms)?,
+                producer_expiration_ms,
+                now_ms,
+            };
             let builder = ObjectBuilder::new(block_bytes, max_bytes.min(reader.bytes_from(offset) as usize));
             let mut draft = ObjectDraft::new(parts, builder);
             let damaged_from = reader.damage().into_iter().map(|damage| damage.offsets.start);
@@ -263,9 +274,31 @@ impl Safeguard {
             let (object, footer) = draft.finish(end, &ObjectList::new(2), reader.aborted_transactions(offset, end)?)?;
             Ok((object, footer.entry))
         };
+        let build = move || {
+            // A key must never get other content.
+            if let Some(earlier) = earlier
+                && let Ok((object, entry)) = build_as(earlier.entry.name.id, earlier.entry.created_ms)
+                && SentObject::new(entry, &object) == earlier
+            {
+                return Ok((object, entry));
+            }
+            build_as(new_id, now_ms)
+        };
         let (object, entry) = on_blocking_thread(build).await?;
+        let image = self.metadata.image();
+        unverified.retain(|(key, base), _| image.tiered(*key).is_some_and(|state| state.log_start.0 <= *base));
+        drop(image);
+        unverified.insert((key, offset), SentObject::new(entry, &object));
         self.bucket.put(&object_key(key, &entry.name), object).await?;
-        Ok(entry)
+        let (stored, blocks) = ((entry.name, entry.size), offset..entry.name.end);
+        match Box::pin(chain::verify_blocks(&self.bucket, key, stored, blocks, max_bytes / 2)).await {
+            Ok(_) => {
+                unverified.remove(&(key, offset));
+                Ok(entry)
+            }
+            Err(unavailable @ RemoteError::Unavailable(_)) => Err(unavailable.into()),
+            Err(error) => Err(Obstacle::NotStored(error)),
+        }
     }
 
     /// Fails if the cluster's past makes leader epochs worthless as a proof. Returns the name of the topic.

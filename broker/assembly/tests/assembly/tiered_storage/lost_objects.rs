@@ -4,13 +4,14 @@ use std::fs;
 use std::sync::atomic::Ordering;
 
 use anyhow::ensure;
-use bytes::Bytes;
 use odradek_harness::{TIMEOUT, eventually_async, wait_until_async};
+use odradek_objects::Operation;
 use odradek_records::{BatchBuilder, BatchOptions};
 use odradek_wire::ErrorCode;
 use odradek_wire::messages::ElectionType;
 
 use super::cluster::{SHORT_LOCAL_RETENTION, TIERED, TieredCluster};
+use super::store::with_damaged_block;
 use super::value;
 use crate::support::now_ms;
 
@@ -98,10 +99,34 @@ async fn upload_three_large_segments(tiered: &TieredCluster, replicas: &[usize])
     tiered.store.objects().into_iter().map(|object| object.key).collect()
 }
 
-fn with_damaged_block(content: &Bytes) -> Bytes {
-    let mut damaged = content.to_vec();
-    damaged[500] ^= 1;
-    damaged.into()
+#[tokio::test(flavor = "multi_thread")]
+async fn a_tiered_replica_keeps_its_copy_while_the_store_damages_each_substitute() {
+    for moves in [false, true] {
+        let mut tiered = TieredCluster::three_brokers(&[]).await;
+        let keys = upload_three_large_segments(&tiered, &[0]).await;
+        let store = &tiered.store;
+        store.damages_substitutes.store(true, Ordering::Relaxed);
+        store.rejects_substitutes.store(false, Ordering::Relaxed);
+        store.memory.remove(&keys[1]).unwrap();
+        if moves {
+            tiered.move_to(&[1]).await;
+        } else {
+            tiered.set_topic(&[SHORT_LOCAL_RETENTION]).await;
+        }
+        wait_until_async("the replica has repeated the upload", || {
+            let requests = store.requests_for_records().into_iter();
+            requests.filter(|sent| sent.operation == Operation::Put && sent.key.contains("/substitutes/")).count() >= 2
+        })
+        .await;
+        assert_eq!(store.memory.objects().keys().filter(|key| key.contains("/substitutes/")).count(), 1);
+
+        store.damages_substitutes.store(false, Ordering::Relaxed);
+        let reader = usize::from(moves);
+        tiered.until_local_start(reader, 240).await;
+        tiered.until_fetch_returns_records(reader, 80).await;
+        tiered.assert_readable(reader, 0..240).await;
+        tiered.cluster.kill_all().await;
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -21,6 +21,8 @@ pub(super) struct RecordingStore {
     pub(super) requests: Mutex<Vec<StoreRequest>>,
     /// Whether uploads of substitutes fail, so that replicas have to keep the records of lost objects.
     pub(super) rejects_substitutes: AtomicBool,
+    /// Whether the store acknowledges the upload of a substitute, but changes a byte in its first block.
+    pub(super) damages_substitutes: AtomicBool,
     /// If set, reads of objects with records are never answered. Each such read holds a clone while it waits.
     pub(super) hanging_reads: Mutex<Option<Arc<()>>>,
     /// If set, all uploads share this link.
@@ -80,12 +82,19 @@ fn parse_object_key(key: String) -> Option<StoredObject> {
     Some(StoredObject { key, generation, offsets })
 }
 
+pub(super) fn with_damaged_block(content: &Bytes) -> Bytes {
+    let mut damaged = content.to_vec();
+    damaged[500] ^= 1;
+    damaged.into()
+}
+
 impl RecordingStore {
     pub(super) fn new() -> Self {
         Self {
             memory: MemoryStore::new(1),
             requests: Mutex::default(),
             rejects_substitutes: AtomicBool::new(false),
+            damages_substitutes: AtomicBool::new(false),
             hanging_reads: Mutex::default(),
             uplink: OnceLock::new(),
             is_hanging: watch::channel(false).0,
@@ -153,7 +162,10 @@ impl RecordingStore {
 }
 
 impl ObjectStore for RecordingStore {
-    fn put<'a>(&'a self, key: &'a str, chunks: Vec<Bytes>) -> StoreFuture<'a, ()> {
+    fn put<'a>(&'a self, key: &'a str, mut chunks: Vec<Bytes>) -> StoreFuture<'a, ()> {
+        if key.contains("/substitutes/") && self.damages_substitutes.load(Ordering::Relaxed) {
+            chunks[0] = with_damaged_block(&chunks[0]);
+        }
         if key.contains("/substitutes/") && self.rejects_substitutes.load(Ordering::Relaxed) {
             let client = self.memory.client();
             client.set_client_outage(Some(StoreErrorKind::Denied));
