@@ -72,7 +72,7 @@ pub struct RepairFacts<'a> {
     pub last_fetch_epoch: LeaderEpoch,
     /// The offset at which the records in the bucket end; 0 if there are none.
     pub tiered_end: Offset,
-    /// The committed log start, while the replicas copy the records from there on because tiered storage was switched off.
+    /// The committed log start, while tiered storage is being switched off. The replicas may have to copy the records from there on.
     pub backfill_start: Option<Offset>,
 }
 
@@ -237,6 +237,8 @@ enum Phase {
     /// The leader's log is intact. Waits for the controller, at most until that time.
     Replacing {
         leader: BrokerId,
+        /// The first offset on the leader's volume.
+        leader_start: Offset,
         until: MonotonicTime,
     },
     /// A change of the partition or of its live replicas ends the pause early.
@@ -416,7 +418,11 @@ impl ReplicaRepair {
             Phase::Leaving(until) if now < *until && self.needs_report(facts) => return RepairStep::Wait,
             Phase::BackingOff { .. } if self.is_backing_off(facts, now) => return RepairStep::Wait,
             Phase::Leaving(_) | Phase::BackingOff { .. } => self.start_attempt(facts, now),
-            Phase::Replacing { leader, until } if now >= *until || facts.other_leader() != Some(*leader) => {
+            // Tiered storage was switched off after the leader's log had been verified.
+            Phase::Replacing { leader, leader_start, .. } if facts.is_needed_for_backfill(*leader_start) => {
+                self.wait_for(RepairObstacle::LeaderBehind(*leader), facts, now);
+            }
+            Phase::Replacing { leader, until, .. } if now >= *until || facts.other_leader() != Some(*leader) => {
                 self.wait_for(RepairObstacle::Controller, facts, now);
             }
             Phase::Rewriting
@@ -564,7 +570,6 @@ impl ReplicaRepair {
         facts: &RepairFacts<'_>,
         now: MonotonicTime,
     ) {
-        let replacing = Phase::Replacing { leader, until: MonotonicTime(now.0 + REPORT_TIMEOUT_MS) };
         let state = if self.state == RepairState::NoIntactCopy { RepairState::Repairing } else { self.state };
         match outcome {
             // A leader that lacks committed records of this replica may be an older copy. Its own high watermark says
@@ -574,7 +579,9 @@ impl ReplicaRepair {
             {
                 let end = end.unwrap_or(log_end);
                 if next_offset >= end {
-                    (self.phase, self.state, self.may_rejoin) = (replacing, state, false);
+                    let until = MonotonicTime(now.0 + REPORT_TIMEOUT_MS);
+                    self.phase = Phase::Replacing { leader, leader_start: log_start, until };
+                    (self.state, self.may_rejoin) = (state, false);
                 } else if next_offset > offset {
                     self.phase = Phase::Verifying { leader, offset: next_offset, end: Some(end) };
                 } else {

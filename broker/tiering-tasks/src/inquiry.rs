@@ -56,10 +56,17 @@ pub(crate) async fn survey(context: &Context, key: TopicIdPartition, survey: &Su
     // Each partition would wait for the timeout of a broker that is gone.
     for answer in answers.iter_mut().filter(|answer| image.broker(answer.broker).is_some_and(|broker| !broker.fenced)) {
         let response = context.peers.read_replica(answer.broker, offsets_request(key), ANSWER_TIMEOUT).await.ok();
-        let current = response.filter(|response| response.tiered_generation >= survey.generation.into());
-        // A replica that is being repaired counts like one that is catching up, since it may soon have all of its offsets.
-        answer.is_electable &= current.as_ref().is_some_and(|response| response.intact_start <= response.log_start);
-        answer.offsets = current.map(|response| response.log_start..response.log_end);
+        let Some(response) = response else { continue };
+        if response.tiered_generation >= survey.generation.into() {
+            answer.is_damaged = response.intact_start > response.log_start;
+            answer.offsets = Some(response.log_start..response.log_end);
+        } else if survey.has_waited
+            && response.error_code == ErrorCode::ReplicaNotAvailable.code()
+            && partition.lost_logs.contains(&answer.broker)
+        {
+            // A damaged log that cannot be opened may contain any record.
+            (answer.is_damaged, answer.offsets) = (true, Some(0..Offset::MAX));
+        }
     }
     Some(answers)
 }
@@ -88,6 +95,7 @@ fn other_replicas(context: &Context, key: TopicIdPartition) -> Option<Vec<Replic
     let unanswered = |broker: BrokerId| ReplicaAnswer {
         broker,
         is_electable: partition.isr.contains(&broker) && image.broker(broker).is_some_and(|broker| broker.is_active()),
+        is_damaged: false,
         offsets: None,
     };
     Some(partition.replicas.iter().copied().filter(|broker| *broker != context.replicas.id).map(unanswered).collect())

@@ -120,7 +120,7 @@ impl ReplicaSnapshot {
                 .map_or(0, |objects| objects.head.name.end),
             backfill_start: image
                 .tiered(self.key)
-                .filter(|state| state.phase == TieredPhase::Backfilling)
+                .filter(|state| state.phase.is_switching_off())
                 .map(|state| state.log_start.0),
         })
     }

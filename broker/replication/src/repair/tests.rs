@@ -297,12 +297,16 @@ fn a_directory_that_cannot_be_written_is_replaced_unless_only_space_is_lacking()
 
 #[test]
 fn a_log_is_not_replaced_while_the_leader_has_yet_to_backfill_its_records() {
-    for (backfill_start, expected) in [(0, RepairStep::Wait), (60, RepairStep::ReplaceLog)] {
+    // The switch comes before or after the verification of the leader's log.
+    for (before, after, expected) in
+        [(Some(0), 0, RepairStep::Wait), (None, 0, RepairStep::Wait), (Some(60), 60, RepairStep::ReplaceLog)]
+    {
         let mut test = Test::new(2, &[2, 3]);
         test.mark_lost();
-        (test.partition.leader_epoch, test.backfill_start) = (1, Some(backfill_start));
+        (test.partition.leader_epoch, test.backfill_start) = (1, before);
         test.patch_in_vain([SourceDiffers, SourceDiffers]);
         test.run(&[(verify(0), Verified { next_offset: 100, log_start: 60, log_end: 100, leader_epoch: 0 })]);
+        test.backfill_start = Some(after);
         assert_eq!(test.next(), expected);
     }
 }

@@ -95,6 +95,8 @@ pub struct ReplicaAnswer {
     pub broker: BrokerId,
     /// Whether the replica is in the ISR and its broker is active.
     pub is_electable: bool,
+    /// Whether some of its offsets cannot be read. Only a survey asks for that.
+    pub is_damaged: bool,
     /// The offsets of its local log. `None` if it has not answered or is damaged, which leaves open what it has.
     pub offsets: Option<Range<Offset>>,
 }
@@ -172,7 +174,12 @@ mod tests {
     fn judge(reason: MissingReason, has_waited: bool, answers: &[(bool, Option<Range<Offset>>)]) -> Verdict {
         let answers: Vec<_> = (1..)
             .zip(answers.iter().cloned())
-            .map(|(id, (is_electable, offsets))| ReplicaAnswer { broker: BrokerId(id), is_electable, offsets })
+            .map(|(id, (is_electable, offsets))| ReplicaAnswer {
+                broker: BrokerId(id),
+                is_electable,
+                is_damaged: false,
+                offsets,
+            })
             .collect();
         Inquiry { missing: MissingRecords { generation: 1, offset: 10, reason }, has_waited }.judge(&answers)
     }

@@ -33,7 +33,7 @@ pub struct Survey {
     /// The leader's local start, but at least the log start.
     start: Offset,
     /// Whether the leader has waited long enough for replicas that are absent or out of sync.
-    has_waited: bool,
+    pub has_waited: bool,
 }
 
 impl Survey {
@@ -50,7 +50,8 @@ impl Survey {
 
     /// The log start for the next phase, or else a replica for which the switch has to wait.
     fn judge(&self, answers: &[ReplicaAnswer]) -> Result<Offset, BrokerId> {
-        let in_sync = |answer: &ReplicaAnswer| answer.offsets.clone().filter(|_| answer.is_electable);
+        let in_sync =
+            |answer: &ReplicaAnswer| answer.offsets.clone().filter(|_| answer.is_electable && !answer.is_damaged);
         if self.phase == Backfilling {
             // A replica that is still catching up may be about to skip to the local start that its leader had earlier.
             let is_short = |answer: &&ReplicaAnswer| in_sync(answer).is_none_or(|offsets| offsets.start > self.start);
@@ -59,7 +60,11 @@ impl Survey {
         let reaches_leader = |offsets: &Range<Offset>| offsets.end >= self.start;
         let starts = answers.iter().filter_map(in_sync).filter(reaches_leader).map(|offsets| offsets.start);
         let own = (!self.is_leader_being_added).then_some(self.start);
-        let lowest = starts.chain(own).min().unwrap_or(self.start);
+        let lowest_intact = starts.chain(own).min().unwrap_or(self.start);
+        // Damage takes a replica out of the ISR, but only a person may give up the intact records around it.
+        let damaged = answers.iter().filter(|answer| answer.is_damaged).filter_map(|answer| answer.offsets.as_ref());
+        let adjoining = damaged.filter(|offsets| offsets.end >= lowest_intact);
+        let lowest = adjoining.map(|offsets| offsets.start).fold(lowest_intact, Offset::min);
         let may_begin_earlier = |answer: &&ReplicaAnswer| {
             answer.offsets.as_ref().is_none_or(|offsets| reaches_leader(offsets) && offsets.start < lowest)
         };
@@ -155,14 +160,20 @@ mod tests {
     fn judge(phase: BucketPhase, has_waited: bool, answers: &[(bool, Option<Range<Offset>>)]) -> Result<Offset, i32> {
         let answers: Vec<_> = (1..)
             .zip(answers.iter().cloned())
-            .map(|(id, (is_electable, offsets))| ReplicaAnswer { broker: BrokerId(id), is_electable, offsets })
+            .map(|(id, (is_electable, offsets))| ReplicaAnswer {
+                broker: BrokerId(id),
+                is_electable,
+                is_damaged: false,
+                offsets,
+            })
             .collect();
         Survey { phase, has_waited, ..SURVEY }.judge(&answers).map_err(|broker| broker.0)
     }
 
     #[test]
     fn the_log_start_does_not_rely_on_a_leader_that_a_cancellation_would_remove() {
-        let answers = [ReplicaAnswer { broker: BrokerId(1), is_electable: true, offsets: Some(70..90) }];
+        let answers =
+            [ReplicaAnswer { broker: BrokerId(1), is_electable: true, is_damaged: false, offsets: Some(70..90) }];
         assert_eq!(SURVEY.judge(&answers), Ok(50));
         assert_eq!(Survey { is_leader_being_added: true, ..SURVEY }.judge(&answers), Ok(70));
     }
@@ -175,6 +186,17 @@ mod tests {
             let answers = [(true, Some(70..90)), late];
             assert_eq!(judge(Tiered(Stopping), false, &answers), Err(2));
             assert_eq!(judge(Tiered(Stopping), true, &answers), Ok(50));
+        }
+    }
+
+    #[test]
+    fn the_records_of_a_damaged_replica_count_if_no_offsets_are_missing_after_them() {
+        for (offsets, expected) in [(0..90, 0), (10..30, 10), (10..29, 30)] {
+            let answers = [
+                ReplicaAnswer { broker: BrokerId(1), is_electable: true, is_damaged: false, offsets: Some(30..90) },
+                ReplicaAnswer { broker: BrokerId(2), is_electable: false, is_damaged: true, offsets: Some(offsets) },
+            ];
+            assert_eq!(Survey { has_waited: true, ..SURVEY }.judge(&answers), Ok(expected));
         }
     }
 

@@ -13,17 +13,17 @@ use odradek_harness::{TIMEOUT, eventually_async};
 use odradek_records::{BatchBuilder, BatchOptions, Batches};
 use odradek_wire::client::Connection;
 use odradek_wire::messages::{
-    AlterPartitionReassignmentsRequest, BackupReport, ConfigResourceType, DescribeLogDirsRequest,
-    DescribeLogDirsResult, ElectLeadersRequest, ElectionType, EndTxnRequest, FetchRequest, FindCoordinatorRequest,
-    InitProducerIdRequest, PartitionData, ProduceRequest, ReassignablePartition, ReassignableTopic, TieredReplica,
-    TopicPartitions,
+    AlterPartitionReassignmentsRequest, BackupReport, ConfigResourceType, DeleteRecordsPartition, DeleteRecordsRequest,
+    DeleteRecordsTopic, DescribeLogDirsRequest, DescribeLogDirsResult, ElectLeadersRequest, ElectionType,
+    EndTxnRequest, FetchRequest, FindCoordinatorRequest, InitProducerIdRequest, PartitionData, ProduceRequest,
+    ReassignablePartition, ReassignableTopic, TieredReplica, TopicPartitions,
 };
 use odradek_wire::{Records, Request, requests};
 
 use super::store::RecordingStore;
-use super::{quick_settings, value};
+use super::{LOG_START, quick_settings, value};
 use crate::support::cluster::{Cluster, get};
-use crate::support::{BY_NAME, config, create_on, fetch_request, now_ms, produce_request};
+use crate::support::{BY_NAME, config, create_on, fetch_request, list_offsets_request, now_ms, produce_request};
 
 pub(super) const TIERED: (&str, &str) = ("remote.storage.enable", "true");
 pub(super) const SHORT_LOCAL_RETENTION: (&str, &str) = ("local.retention.ms", "1");
@@ -190,6 +190,22 @@ impl TieredCluster {
 
     pub(super) async fn set_topic(&self, settings: &[(&str, &str)]) {
         self.set(ConfigResourceType::Topic, "t", settings).await;
+    }
+
+    /// Deletes the records below `offset`. The request may time out at a damaged follower, although it has taken effect.
+    pub(super) async fn trim(&self, offset: i64) {
+        let partitions = vec![DeleteRecordsPartition { partition_index: 0, offset }];
+        let request =
+            DeleteRecordsRequest { topics: vec![DeleteRecordsTopic { name: "t".into(), partitions }], timeout_ms: 500 };
+        eventually_async(TIMEOUT, async || {
+            let mut client = self.leader().await?;
+            let response = client.call(request.clone()).await?;
+            let found = client.call(list_offsets_request("t", LOG_START)).await?;
+            ensure!(found.topics[0].partitions[0].offset == offset, "{response:?}");
+            Ok(())
+        })
+        .await
+        .unwrap();
     }
 
     async fn until_in_sync(&self, topic: &str, replicas: &[usize]) {

@@ -13,7 +13,7 @@ use odradek_wire::messages::ElectionType;
 use super::cluster::{SHORT_LOCAL_RETENTION, TIERED, TieredCluster};
 use super::store::with_damaged_block;
 use super::value;
-use crate::support::now_ms;
+use crate::support::{log_start, now_ms};
 
 const ONE_BATCH_SEGMENTS: (&str, &str) = ("internal.segment.bytes", "2500");
 
@@ -330,4 +330,37 @@ async fn a_tiered_leader_that_has_all_records_fills_an_emptied_store_again() {
     tiered.until_local_start(0, 8).await;
     tiered.assert_readable(0, 0..8).await;
     tiered.cluster.kill_all().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn switching_tiered_storage_off_keeps_the_intact_records_of_the_only_copy_if_it_is_damaged() {
+    for can_be_opened in [true, false] {
+        let mut tiered = TieredCluster::three_brokers(&[("remote.log.gap.delay.ms", "5000")]).await;
+        let [short, full, _] = tiered.controller_first().await;
+        upload_three_segments(&tiered, &[full]).await;
+        tiered.move_to(&[short, full]).await;
+        tiered.shut_down(full).await;
+        // The partition stays in `Stopping`, because the leader waits for the stopped broker.
+        tiered.set_topic(&[("remote.storage.enable", "false"), ("remote.log.delete.on.disable", "true")]).await;
+        let directory = tiered.cluster.configs[full].data_folder.join("t-0");
+        let (first, link) = (directory.join("00000000000000000000.log"), directory.join("00000000000000000008.log"));
+        if can_be_opened {
+            fs::write(&first, &fs::read(&first).unwrap()[..500]).unwrap();
+        } else {
+            std::os::unix::fs::symlink(&link, &link).unwrap();
+        }
+        tiered.restart(full).await;
+        until_problem(&tiered, short, "the records below offset 6").await;
+        assert_eq!(log_start(&mut tiered.cluster.client(short).await, "t").await, 0);
+
+        if !can_be_opened {
+            fs::remove_file(&link).unwrap();
+            tiered.restart(full).await;
+        }
+        tiered.trim(2).await;
+        tiered.until_fetch_returns_records(short, 2).await;
+        tiered.until_fetch_returns_records(short, 4).await;
+        tiered.assert_readable(short, 2..6).await;
+        tiered.cluster.kill_all().await;
+    }
 }
