@@ -290,9 +290,7 @@ impl Bucket {
             if self.fallbacks.replace_all_of(partition, &name) {
                 return;
             }
-            let mut offsets = self.unreadable_offsets.lock();
-            let known = offsets.entry(partition).or_insert(name.base..name.end);
-            *known = known.start.min(name.base)..known.end.max(name.end);
+            self.mark_unreadable(partition, name.base..name.end);
         }
         let sentence = format!(
             "The {error}. Objects that overlap it may still serve its records, so keep them. A replica that still \
@@ -302,6 +300,13 @@ impl Bucket {
         if self.add_report(&self.reports, key, sentence) {
             tracing::error!(%error, "cannot read a tiered object; unless a replica uploads its records again, restore it");
         }
+    }
+
+    /// Makes this broker's replica keep these records, check their objects, and upload substitutes for the unreadable ones.
+    pub(crate) fn mark_unreadable(&self, partition: TopicIdPartition, Range { start, end }: Range<Offset>) {
+        let mut offsets = self.unreadable_offsets.lock();
+        let known = offsets.entry(partition).or_insert(start..end);
+        *known = known.start.min(start)..known.end.max(end);
     }
 
     /// Logs that reads fail until a person has stored an approval under this full key, and raises the alert.

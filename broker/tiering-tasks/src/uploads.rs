@@ -180,9 +180,8 @@ impl Build {
         }
         if chain::has_vanished(&self.context.bucket, self.replica.key(), state).await? {
             // The block may keep every segment from becoming due for deletion, so nothing else would lead to substitutes.
-            if let Some(objects) = state.objects.filter(|_| self.facts.local_start.0 <= state.log_start.0) {
-                let key = self.context.bucket.full_key(&object_key(self.replica.key(), &objects.oldest.name));
-                self.context.bucket.report_unreadable(&RemoteError::Missing { key });
+            if self.facts.local_start.0 <= state.log_start.0 {
+                self.context.bucket.mark_unreadable(self.replica.key(), state.log_start.0..state.tiered_end());
             }
             return Err(BuildError::ChainVanished);
         }

@@ -178,7 +178,7 @@ pub struct LeaderSteps {
     pub survey: Option<Survey>,
     /// A replica that has kept the partition from leaving tiered storage for minutes.
     pub switch_waits_for: Option<BrokerId>,
-    /// Whether the leader's own backfill has done so.
+    /// Whether the leader's own backfill has made no progress for minutes.
     pub is_backfill_late: bool,
     /// The result of retention.
     pub retention: RetentionOutcome,

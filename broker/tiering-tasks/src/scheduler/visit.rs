@@ -324,9 +324,10 @@ impl Scheduler {
             ))
         } else if steps.is_backfill_late {
             Some(format!(
-                "switching tiered storage off waits until the leader has copied the records below offset {} from \
-                 another replica; if a broker is down, start it, or give these records up with `odradek topic trim`; \
-                 if `odradek health` names offsets of which no replica has an intact copy, trim only up to their end",
+                "switching tiered storage off waits, because the leader makes no progress in copying the records below \
+                 offset {} from another replica; start all brokers, and repair what `odradek health` reports; if it \
+                 names offsets of which no replica has an intact copy, restore them, or run `odradek topic trim` only \
+                 up to their end; trim further only if the replica with these records is lost permanently",
                 facts.intact_start
             ))
         } else if let Some(broker) = steps.switch_waits_for {
@@ -337,11 +338,7 @@ impl Scheduler {
                 facts.state.log_start.0
             ))
         } else if tracked.leadership.as_ref().is_some_and(|leadership| leadership.has_chain_vanished) {
-            Some(format!(
-                "uploads are blocked, because the store has none of the partition's objects; correct the store's \
-                 endpoint, restore the objects, or give up the records below offset {} with `odradek topic trim`",
-                facts.state.tiered_end()
-            ))
+            Some(describe_vanished_chain(facts))
         } else {
             build_error
                 .map(|error| format!("uploads are blocked: {error}; elect another leader, or delete these records"))
@@ -368,6 +365,21 @@ impl Scheduler {
             );
         }
     }
+}
+
+/// Advises giving up only the records that the leader cannot upload again.
+fn describe_vanished_chain(facts: &TieredFacts) -> String {
+    let lacking_end = facts.local_start.0.min(facts.state.tiered_end());
+    let advice = if lacking_end <= facts.state.log_start.0 {
+        "the leader is trying to upload their records again".to_owned()
+    } else {
+        format!(
+            "correct the store's endpoint, restore the objects, or elect a replica that has older records; as a last \
+             resort, give up the records below offset {lacking_end} with `odradek topic trim`, and the leader uploads \
+             the others again"
+        )
+    };
+    format!("uploads are blocked, because the store has none of the partition's objects; {advice}")
 }
 
 /// Returns whether the local start has reached `start`, and the only segment is sealed if `rolls` asks for that. Blocks.

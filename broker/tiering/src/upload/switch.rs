@@ -76,12 +76,24 @@ impl Survey {
 #[derive(Debug)]
 pub(super) struct Switch {
     step: (u32, BucketPhase),
+    /// When the phase began, or when the leader's backfill last made progress.
     since: MonotonicTime,
+    /// The lowest number of offsets that the leader has lacked during its backfill.
+    lacking: i64,
     /// The result of the last survey, with its partition epoch.
     verdict: Option<(PartitionEpoch, Result<Offset, BrokerId>)>,
 }
 
 impl Switch {
+    /// Starts the wait again if the leader has copied further records.
+    fn note_backfill_progress(&mut self, facts: &LeaderFacts<'_>) {
+        let damaged: i64 = facts.damage.iter().map(|offsets| offsets.end - offsets.start).sum();
+        let lacking = damaged.saturating_add((facts.local_start.0 - facts.state.log_start.0).max(0));
+        if lacking < self.lacking {
+            (self.lacking, self.since) = (lacking, facts.now);
+        }
+    }
+
     fn has_waited(&self, facts: &LeaderFacts<'_>) -> bool {
         facts.now.millis_since(self.since) >= facts.rules.gap_delay_ms.min(MAX_WAIT_MS)
     }
@@ -106,7 +118,9 @@ impl TieredLeader {
             Tiered(Backfilling) if self.planted.has(PlantedBug::DisabledBeforeBackfill) => (Disabled, 0),
             // Only a complete leader may ask, since a replica that is added after the question copies this log.
             Tiered(Backfilling) if facts.intact_start > state.log_start.0 => {
-                steps.is_backfill_late = self.enter(facts).has_waited(facts);
+                let switch = self.enter(facts);
+                switch.note_backfill_progress(facts);
+                steps.is_backfill_late = switch.has_waited(facts);
                 // Nothing announces that the checkpoints are written.
                 steps.visit_by(Some(facts.now_ms.saturating_add(facts.rules.pause_ms)));
                 return None;
@@ -120,10 +134,10 @@ impl TieredLeader {
     }
 
     /// What the leader knows about the current phase.
-    fn enter(&mut self, facts: &LeaderFacts<'_>) -> &Switch {
+    fn enter(&mut self, facts: &LeaderFacts<'_>) -> &mut Switch {
         let step = (facts.state.generation, facts.state.phase);
         self.switch.take_if(|switch| switch.step != step);
-        self.switch.get_or_insert_with(|| Box::new(Switch { step, since: facts.now, verdict: None }))
+        self.switch.get_or_insert_with(|| Box::new(Switch { step, since: facts.now, lacking: i64::MAX, verdict: None }))
     }
 
     /// The result of this phase's survey. Asks for the survey until it has one.

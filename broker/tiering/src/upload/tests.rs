@@ -430,3 +430,13 @@ fn a_check_of_retention_continues_after_it_has_read_a_list() {
     fixture.now_ms = 1_100;
     assert_eq!(fixture.visit().retention.expired_below, Some(200));
 }
+
+#[test]
+fn a_backfill_is_late_only_while_it_makes_no_progress() {
+    let mut fixture = Fixture::new(&[50, 100]);
+    fixture.state.phase = BucketPhase::Tiered(TieredPhase::Backfilling);
+    for (now_ms, start, is_late) in [(0, 50, false), (5_000, 40, false), (9_999, 40, false), (10_000, 40, true)] {
+        (fixture.now_ms, fixture.bounds[0]) = (now_ms, start);
+        assert_eq!(fixture.visit().is_backfill_late, is_late, "at {now_ms} ms");
+    }
+}

@@ -318,6 +318,29 @@ async fn a_tiered_log_that_is_copied_again_uploads_the_records_of_a_lost_object_
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn the_advised_trim_of_a_tiered_partition_in_an_emptied_store_keeps_the_leaders_records() {
+    let mut tiered = TieredCluster::one_broker(&[]).await;
+    tiered.create(&[0], &[TIERED, ONE_BATCH_SEGMENTS, SHORT_LOCAL_RETENTION]).await;
+    tiered.write(0..2).await;
+    tiered.until_local_start(0, 2).await;
+    tiered.set_topic(&[("local.retention.ms", "-2")]).await;
+    tiered.write(2..8).await;
+    tiered.until_tiered_end(0, 8).await;
+    for object in tiered.store.objects() {
+        tiered.store.memory.remove(&object.key).unwrap();
+    }
+    tiered.write(8..10).await;
+    until_problem(&tiered, 0, "give up the records below offset 2 ").await;
+
+    tiered.trim(2).await;
+    tiered.until_tiered_end(0, 10).await;
+    tiered.set_topic(&[SHORT_LOCAL_RETENTION]).await;
+    tiered.until_local_start(0, 10).await;
+    tiered.assert_readable(0, 2..10).await;
+    tiered.cluster.kill_all().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_tiered_leader_that_has_all_records_fills_an_emptied_store_again() {
     let mut tiered = TieredCluster::one_broker(&[]).await;
     for key in upload_three_segments(&tiered, &[0]).await {
