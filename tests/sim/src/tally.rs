@@ -360,6 +360,8 @@ happenings! {
         RestoredReplicaBackfills,
         /// A switch off had left only a corrupt copy of some records, and an administrator sent a request to delete them.
         DamagedOnlyCopyGivenUp,
+        /// A broker lost its power while it had the only copy of records that a switch off had left to the volumes.
+        OnlyCopyLostPower,
         /// A leader or the controller kept changing during a lasting fault of the store, so its effects were not checked.
         LastingFaultExcused,
         /// A broker with a backlog used its slow link well.

@@ -63,6 +63,7 @@ pub(super) enum Fault {
     /// Restarts the broker and, one after another, those after it.
     RollingRestart(usize),
     LosePower(usize, u32),
+    LosePowerWithOnlyCopy,
     LoseFolder(usize, u32),
     DamageLog(usize, u32),
     /// Damages a batch of jobs on its running leader, and later the next one.
@@ -194,6 +195,7 @@ impl World {
                 }
             }
             Fault::LosePower(id, attempts) => self.lose_power(id, attempts),
+            Fault::LosePowerWithOnlyCopy => self.lose_power_with_only_copy(),
             Fault::LoseFolder(id, attempts) => self.lose_folder(id, attempts),
             Fault::DamageLog(id, attempts) => self.damage_log(id, attempts),
             Fault::AlternateReplicas(turn) => self.alternate_replicas(turn),
@@ -408,8 +410,9 @@ impl World {
     /// With attempts left it waits for a moment in which each partition has another complete replica. Without, it
     /// happens at once.
     fn lose_power(&mut self, id: usize, attempts: u32) {
-        if self.survives_data_loss(id) {
+        if self.has_had_time_to_fsync_only_copies(id) && self.survives_loss_of_unsynced_data(id) {
             self.sim.tally.note(Happening::PowerLoss);
+            self.sim.tally.add(Happening::OnlyCopyLostPower, self.has_only_copy_after_switch(id).into());
             self.begin_quiet_time(id);
         } else if attempts == 0 {
             self.sim.tally.note(Happening::PowerLossBeyondBudget);
@@ -516,10 +519,15 @@ impl World {
             && self.members().all(|(id, machine)| self.sim.is_responsive(id) && !machine.is_full)
     }
 
+    /// As [`Self::survives_loss_of_unsynced_data`], but the broker may lose any of its records.
+    fn survives_data_loss(&self, id: usize) -> bool {
+        self.survives_loss_of_unsynced_data(id) && !self.has_only_copy_after_switch(id)
+    }
+
     /// Whether every partition with several replicas stays available if the broker loses records that are not
     /// fsynced: the cluster is whole, and each partition has a leader and another replica in sync that has not lost
     /// power since it registered. A partition without a leader may wait for the log of this broker.
-    fn survives_data_loss(&self, id: usize) -> bool {
+    fn survives_loss_of_unsynced_data(&self, id: usize) -> bool {
         let (image, broker) = (&self.newest_image, BrokerId(id as i32));
         let is_safe = |other: &BrokerId| {
             let registered = image.broker(*other).map(|registered| &registered.boot_id);
@@ -528,7 +536,6 @@ impl World {
         let has_another = |isr: &[BrokerId]| !isr.contains(&broker) || isr.iter().any(is_safe);
         self.is_quiet()
             && !self.has_unrepaired_log()
-            && !self.has_only_copy_after_switch(id)
             // The controller's decisions about fenced brokers are committed too.
             && self.controller().and_then(|id| self.machines[id].process.as_ref()).is_some_and(|process| {
                 let member = process.member();

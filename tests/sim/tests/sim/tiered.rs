@@ -101,7 +101,9 @@ fn a_consumer_with_long_pauses_advances_in_a_remote_partition_beside_a_local_one
 fn replicas_that_begin_later_than_others_copy_their_records_when_tiered_storage_is_switched_off() {
     let expected = [Happening::ReplicaBackfills, Happening::TieringSwitchedOff];
     let profiles = [with_switches, with_losses_during_switches, with_complete_leaders, with_switches];
-    check_all(("ODRADEK_SWITCH_SEEDS", 4), |seed| profiles[seed as usize % profiles.len()](seed), run, &[&expected]);
+    let profile_of = |seed: u64| profiles[seed as usize % profiles.len()](seed);
+    let tallies = check_all(("ODRADEK_SWITCH_SEEDS", 4), profile_of, run, &[&expected]);
+    check_reached(&tallies, 36, &[&[Happening::OnlyCopyLostPower]]);
 }
 
 #[test]

@@ -50,6 +50,18 @@ impl World {
         let id = self.sim.random.between(0, self.profile.brokers as u64 - 1) as usize;
         let fault = self.sim.random.pick(&[Fault::LoseFolder, Fault::DamageLog, Fault::LosePower]);
         self.schedule_fault((0, 300), fault(id, DATA_LOSS_ATTEMPTS));
+        // An only copy exists for a short time, so random moments rarely hit it.
+        for delay_ms in (20..400).step_by(20) {
+            self.schedule_fault((delay_ms, delay_ms), Fault::LosePowerWithOnlyCopy);
+        }
+    }
+
+    /// Cuts the power of a broker that has the only copy of records after a switch off, if that is within the budget now.
+    pub(super) fn lose_power_with_only_copy(&mut self) {
+        let holder = self.members().map(|(id, _)| id).find(|id| self.has_only_copy_after_switch(*id));
+        if let Some(id) = holder {
+            self.lose_power(id, 1);
+        }
     }
 
     /// Kills a broker, and moves the switched partition away from it, so that the switch does not wait for its backfill.

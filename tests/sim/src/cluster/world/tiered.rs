@@ -57,6 +57,8 @@ pub(in crate::cluster) struct TieredRun {
     slow_response: Option<Vec<Result<FetchedRecords, ClientError>>>,
     /// When a partition has last got a new generation.
     switched_at: u64,
+    /// The generation that each replica with an only copy has applied, and when a planned loss of power first saw it.
+    switches_seen: BTreeMap<(usize, TopicIdPartition), (u32, u64)>,
     /// The replicas that were ever moved away. If one returns while its broker is down, it continues with its old log.
     moved_away: BTreeSet<(usize, TopicIdPartition)>,
     /// The last line about each replica in the trace.
@@ -76,6 +78,7 @@ impl TieredRun {
             searches: BTreeMap::new(),
             slow_response: None,
             switched_at: 0,
+            switches_seen: BTreeMap::new(),
             moved_away: BTreeSet::new(),
             traced: BTreeMap::new(),
         }

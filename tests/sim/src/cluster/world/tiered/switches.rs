@@ -15,6 +15,9 @@ use crate::cluster::world::World;
 use crate::network::Endpoint;
 use crate::{Happening, Violation, ViolationKind};
 
+/// The time that a responsive broker gets for the fsync after a switch off.
+const FSYNC_MS: u64 = 50;
+
 impl World {
     /// The topic for which the run switches tiered storage on or off.
     pub(in crate::cluster) fn switched_topic(&self) -> &'static str {
@@ -126,19 +129,42 @@ impl World {
     }
 
     /// Whether the broker has the only copy of records that a switch off has left to the volumes, or is about to. The user's guide
-    /// warns of that, so their loss is beyond the budget.
+    /// warns of that, so a failure of its volume is beyond the budget.
     pub(in crate::cluster) fn has_only_copy_after_switch(&self, id: usize) -> bool {
+        self.only_copies_after_switch(id).next().is_some()
+    }
+
+    /// Whether such copies have to survive a loss of power, because the broker has learned of the switch and has had time for an
+    /// fsync. This does not ask whether the fsync has happened, so that a missing one loses records.
+    pub(in crate::cluster) fn has_had_time_to_fsync_only_copies(&mut self, id: usize) -> bool {
+        let (now, mut has_had_time) = (self.sim.now, true);
+        for (key, generation) in self.only_copies_after_switch(id).collect::<Vec<_>>() {
+            let is_current = self.newest_image.tiered(key).is_some_and(|state| state.generation == generation);
+            let seen = self.tiered.switches_seen.entry((id, key)).or_insert((generation, now));
+            if seen.0 != generation {
+                *seen = (generation, now);
+            }
+            has_had_time &= is_current && now - seen.1 >= FSYNC_MS;
+        }
+        has_had_time
+    }
+
+    /// The partitions with such copies, and the generations that the broker has applied.
+    fn only_copies_after_switch(&self, id: usize) -> impl Iterator<Item = (TopicIdPartition, u32)> {
         let broker = BrokerId(id as i32);
-        self.newest_image.partitions_on(broker).any(|(key, _, partition)| {
-            let Some(own) = self.tiered_facts(id, key).filter(|_| self.switched_end(key) > 0) else { return false };
-            let needed_from = own.local_start.0.max(self.complete_from(key)).max(self.tiered_end(key));
+        self.newest_image.partitions_on(broker).filter_map(move |(key, _, partition)| {
+            let own = self.tiered_facts(id, key).filter(|_| self.switched_end(key) > 0)?;
+            // A partition beyond the budget may lose records, but its backfill still has to find the others.
+            let deleted_end = if self.is_beyond_budget(key) { 0 } else { self.complete_from(key) };
+            let needed_from = own.local_start.0.max(deleted_end).max(self.tiered_end(key));
             let has_copy = |other: &BrokerId| {
                 let facts = self.tiered_facts(other.0 as usize, key).filter(|_| self.is_as_registered(*other));
                 *other != broker
                     && !partition.adding.contains(other)
                     && facts.is_some_and(|facts| facts.intact_start <= needed_from)
             };
-            needed_from < self.switched_end(key) && partition.replicas.len() > 1 && !partition.isr.iter().any(has_copy)
+            let is_needed = needed_from < self.switched_end(key) && partition.replicas.len() > 1;
+            (is_needed && !partition.isr.iter().any(has_copy)).then_some((key, own.state.generation))
         })
     }
 
