@@ -134,7 +134,8 @@ fn records_of_lost_objects_are_uploaded_again_before_their_replicas_move() {
 #[test]
 fn records_of_lost_objects_are_read_from_the_inputs_of_their_merges() {
     let profile_of = |seed| quiet(seed, Records, Calm, TieredProfile::with_lost_merges);
-    check_all(("ODRADEK_LOST_OBJECT_SEEDS", 3), profile_of, run, &[&[Happening::MergedInputRead]]);
+    // Only about one history in three reads an input.
+    check_all(("ODRADEK_LOST_OBJECT_SEEDS", 10), profile_of, run, &[&[Happening::MergedInputRead]]);
 }
 
 /// About one history in twenty needs an approval.
