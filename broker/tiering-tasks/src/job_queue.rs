@@ -3,6 +3,8 @@
 //!
 //! A waiting partition is only a key. Its job is planned when its turn comes, so an outage of the store leaves neither
 //! outdated plans nor a task for each partition.
+//!
+//! A job whose request hangs holds its slot until the timeout. So the topics with failed jobs share half of the slots.
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::{Bound, RangeInclusive};
 use std::time::Duration;
@@ -98,6 +100,9 @@ impl JobQueue {
         if self.running.len() >= MAX_RUNNING_JOBS {
             return None;
         }
+        let is_failing = |topic: TopicId| self.failed.range(partitions_of(topic)).next().is_some();
+        let has_share = self.running().filter(|key| is_failing(key.topic)).count() < MAX_RUNNING_JOBS / 2;
+        let may_start = |topic: TopicId| (has_share || !is_failing(topic)) && may_start(topic);
         let first = self.waiting_topic_after(self.last_topic)?;
         let next = |topic: &TopicId| self.waiting_topic_after(Some(*topic)).filter(|next| *next != first);
         let topic = std::iter::successors(Some(first), next).find(|topic| may_start(*topic))?;
@@ -189,6 +194,27 @@ mod tests {
             queue.finish(key(partition), true, START);
         }
         assert_eq!(start(&mut queue, 6, START), [4, 5, 1]);
+    }
+
+    #[test]
+    fn a_failing_topic_leaves_half_of_the_slots_to_the_others() {
+        let mut queue = queue();
+        for partition in start(&mut queue, 8, START) {
+            queue.finish(key(partition), false, START);
+        }
+        assert_eq!(start(&mut queue, 8, START), [4, 5]);
+
+        let topic = TopicId("00000000-0000-0000-0000-000000000001".parse().unwrap());
+        let healthy = |partition| TopicIdPartition { topic, partition };
+        for partition in 0..3 {
+            assert_eq!(queue.admit(healthy(partition), Some(()), START), None);
+        }
+        for partition in 0..3 {
+            assert_eq!(queue.next_turn(), Some(healthy(partition)));
+            assert_eq!(queue.admit(healthy(partition), Some(()), START), Some(()));
+            queue.finish(healthy(partition), true, START);
+        }
+        assert_eq!(queue.next_turn(), None);
     }
 
     #[test]
