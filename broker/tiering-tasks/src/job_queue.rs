@@ -148,6 +148,11 @@ impl JobQueue {
         self.running.contains(&key)
     }
 
+    /// Whether the partition waits for its turn, has the turn, or runs a job.
+    pub(crate) fn is_pending(&self, key: TopicIdPartition) -> bool {
+        self.waiting.contains(&key) || self.turn == Some(key) || self.running.contains(&key)
+    }
+
     pub(crate) fn has_failed(&self, key: TopicIdPartition) -> bool {
         self.failed.contains_key(&key)
     }

@@ -98,6 +98,7 @@ struct Tracked {
 struct Confirmation {
     generation: u32,
     end: Offset,
+    /// When the confirmation was last known to go on.
     at: MonotonicTime,
 }
 

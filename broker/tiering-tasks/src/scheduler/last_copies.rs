@@ -21,13 +21,26 @@ use odradek_tiering::retention::segments_from;
 use super::outcomes::{JobResult, Outcome};
 use super::{Confirmation, Scheduler, Tracked};
 use crate::inquiry::ask_leader_for_start;
+use crate::job_queue::JobQueue;
 
-/// How long a confirmation stays valid. The deletion normally follows at once, but may have to wait for its turn.
+/// How long a confirmation stays valid after it has stopped. The deletion normally follows at once, but an active segment that
+/// has grown during its confirmation has to wait for the next upload.
 const CONFIRMATION_EXPIRY_MS: i64 = 60_000;
 
 /// One job confirms segments until they reach this size, which is 64 full objects by default. So a large deletion frees
 /// space in steps, and other partitions get their turns.
 const CONFIRMATION_BYTES: u64 = 1 << 30;
+
+impl Confirmation {
+    /// Returns `None` once the confirmation has expired. It does not expire while it goes on: on a slow link, the wait for the
+    /// next turn can take longer than the expiry, and the objects of a segment would then be read again for ever.
+    fn unless_expired(self, key: TopicIdPartition, queue: &JobQueue, now: MonotonicTime) -> Option<Self> {
+        let is_pending = queue.is_pending(key);
+        // Retries do not extend the validity, so an outage of the store ends it.
+        let at = if is_pending && !queue.has_failed(key) { now } else { self.at };
+        (is_pending || now.millis_since(at) < CONFIRMATION_EXPIRY_MS).then_some(Self { at, ..self })
+    }
+}
 
 impl Scheduler {
     /// Marks the local copies of the objects that were reported since the last round.
@@ -82,7 +95,8 @@ impl Scheduler {
         let generation = facts.state.generation;
         tracked.confirmation = tracked
             .confirmation
-            .filter(|known| known.generation == generation && now.millis_since(known.at) < CONFIRMATION_EXPIRY_MS);
+            .filter(|known| known.generation == generation)
+            .and_then(|known| known.unless_expired(key, &self.queues.confirmations, now));
         // Records below the log start need no object, so they can be deleted while the store is down.
         let first = facts.local_start.0.max(facts.state.log_start.0);
         let from = tracked.confirmation.map_or(first, |known| known.end.max(first));
@@ -121,4 +135,45 @@ fn local_part(offsets: Range<Offset>, facts: &TieredFacts) -> Option<Range<Offse
     let start = offsets.start.max(facts.local_start.0).max(facts.state.log_start.0);
     let end = offsets.end.min(facts.state.tiered_end());
     (start < end && facts.state.phase.is_tiered()).then_some(start..end)
+}
+
+#[cfg(test)]
+mod tests {
+    use odradek_metadata::BrokerSettings;
+    use odradek_model::TopicId;
+
+    use super::*;
+    use crate::job_queue::BackOff;
+
+    const KEY: TopicIdPartition = TopicIdPartition { topic: TopicId::ZERO, partition: 0 };
+
+    /// Lets a replica wait five minutes for each turn, and visits it before and after each job. Returns the number of jobs that
+    /// its confirmation has survived.
+    fn survived_jobs(successes: &[bool]) -> usize {
+        let (mut queue, mut now) = (JobQueue::new(BackOff::new(&BrokerSettings::default())), MonotonicTime(0));
+        let mut known = Confirmation { generation: 1, end: 10, at: now };
+        assert!(known.unless_expired(KEY, &queue, MonotonicTime(CONFIRMATION_EXPIRY_MS)).is_none());
+        for (survived, has_succeeded) in successes.iter().enumerate() {
+            now = queue.retry_at(KEY, now).unwrap_or(now);
+            assert_eq!(queue.admit(KEY, Some(()), now), None);
+            now.0 += 5 * CONFIRMATION_EXPIRY_MS;
+            assert_eq!(queue.next_turn(), Some(KEY));
+            known = known.unless_expired(KEY, &queue, now).unwrap();
+            assert_eq!(queue.admit(KEY, Some(()), now), Some(()));
+            queue.finish(KEY, *has_succeeded, now);
+            if *has_succeeded {
+                known.at = now;
+            }
+            if known.unless_expired(KEY, &queue, now).is_none() {
+                return survived;
+            }
+        }
+        successes.len()
+    }
+
+    #[test]
+    fn a_confirmation_outlasts_long_waits_and_single_failures_but_no_outage() {
+        assert_eq!(survived_jobs(&[true, true, false, true, false, true]), 6);
+        assert_eq!(survived_jobs(&[true, false, false, true]), 2);
+    }
 }
