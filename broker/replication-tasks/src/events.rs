@@ -40,6 +40,8 @@ pub enum ReplicaEvent {
     Unreadable(TopicIdPartition, String),
     /// A damaged log is intact again.
     Repaired(TopicIdPartition),
+    /// A replica has checked the object with this full key, in order to delete its own copy of the records.
+    ObjectConfirmed(String),
 }
 
 /// Reports events, which are only built in a simulation.

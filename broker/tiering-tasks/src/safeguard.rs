@@ -15,6 +15,7 @@ use odradek_metadata::BrokerSettings;
 use odradek_model::{BucketState, ObjectEntry, Offset, PARTITION_EPOCH_JUMP, Planted, Timestamp, TopicIdPartition};
 use odradek_platform::clock::{Clock, Random};
 use odradek_platform::threads::on_blocking_thread;
+use odradek_replication_tasks::events::{self, ReplicaEvent};
 use odradek_replication_tasks::{LocalLog, MetadataCache, SecureError, SecureRequest};
 use odradek_tiering::keys::object_key;
 use odradek_tiering::substitute::{SUBSTITUTE_EPOCH, SizeComparison, is_substitute, matching_end, substitute_id};
@@ -153,7 +154,10 @@ impl Safeguard {
         }
         let Some(entry) = entries.first().copied() else { return Ok(request.offsets.end) };
         match self.verify(key, &entry, offset < request.verify_end).await {
-            Ok(()) => Ok(entry.name.end),
+            Ok(()) => {
+                events::report(|| [ReplicaEvent::ObjectConfirmed(bucket.full_key(&object_key(key, &entry.name)))]);
+                Ok(entry.name.end)
+            }
             Err(error @ RemoteError::Unavailable(_)) => Err(error),
             Err(error) => {
                 Box::pin(self.replace(request, offset, Lost { entry, is_group: false }, error, is_final)).await

@@ -23,6 +23,8 @@ pub(super) enum StoreEvent {
     DeleteSent(Vec<String>),
     /// A read of all of an object, which is how a broker asks for the footer of a small one.
     FooterReadSent(String),
+    /// The broker says that it has read this object in order to delete its own copy, and not for a consumer or a merge.
+    Confirmed(String),
     /// A request that its broker has given up gets no response.
     Responded {
         operation: Operation,
@@ -36,6 +38,7 @@ impl fmt::Display for StoreEvent {
         match self {
             Self::PutSent(key, content) => write!(f, "sends put of {}, {} bytes", describe_key(key), content.len()),
             Self::FooterReadSent(key) => write!(f, "asks for the footer of {}", describe_key(key)),
+            Self::Confirmed(key) => write!(f, "confirms {}", describe_key(key)),
             Self::DeleteSent(keys) => {
                 let keys: Vec<_> = keys.iter().map(|key| describe_key(key)).collect();
                 write!(f, "sends delete of {}", keys.join("; "))

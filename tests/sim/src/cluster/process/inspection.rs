@@ -23,6 +23,7 @@ use crate::cluster::message::FetchedPartitions;
 use crate::cluster::observation::{AcceptedFetch, ProcessObservation as Observed};
 use crate::cluster::peer_frames::is_session_rejected;
 use crate::cluster::profile::WALL_MS;
+use crate::cluster::store::StoreEvent;
 use crate::cluster::workload::{queue, visible_records};
 
 /// Bytes of one read of a log.
@@ -102,6 +103,7 @@ impl Process {
             ReplicaEvent::DamageVerified(key) => Some(Observed::DamageVerified(key)),
             ReplicaEvent::Unreadable(key, reason) => Some(Observed::Unreadable(key, reason)),
             ReplicaEvent::Repaired(key) => Some(Observed::Repaired(key)),
+            ReplicaEvent::ObjectConfirmed(key) => Some(Observed::Store(StoreEvent::Confirmed(key))),
         }
     }
 

@@ -147,6 +147,7 @@ impl World {
                     self.tiered.lost.footer_reads.insert((id, full_key.clone()), now);
                 }
             }
+            StoreEvent::Confirmed(full_key) => self.tiered.lost.note_confirmation(id, full_key),
             StoreEvent::DeleteSent(keys) => {
                 let outcome = self.oracle.tiered.delete_sent(keys, &self.tiered.bucket, now, &mut self.sim.tally);
                 self.sim.check(outcome);

@@ -23,8 +23,9 @@ use crate::cluster::store::{describe_key, parse_full_key};
 use crate::cluster::world::World;
 use crate::{Happening, Tally, Violation, ViolationKind};
 
-/// A broker that has read an object's footer this shortly before the loss may rightly delete its copy after the loss.
-const CONFIRMATION_MS: u64 = 3_000;
+/// A broker that has confirmed an object this shortly before the loss may rightly delete its copy after the loss
+/// (docs/protocol/tiered-storage.md, "Local deletion"). No history has faults for long enough to extend a confirmation beyond this.
+const CONFIRMATION_MS: u64 = 60_000;
 /// The most objects that one fault destroys.
 const MAX_RUN: u64 = 6;
 
@@ -57,6 +58,18 @@ pub(super) struct LostObjects {
     pub(super) approvals: BTreeSet<String>,
     /// When each broker last asked for the footer of each object, while that object was intact.
     pub(super) footer_reads: BTreeMap<(usize, String), u64>,
+    /// The reads among these with which a broker has confirmed the object for a deletion.
+    confirmations: BTreeMap<(usize, String), u64>,
+}
+
+impl LostObjects {
+    /// The broker's word counts only if the store has seen it read the intact object.
+    pub(super) fn note_confirmation(&mut self, id: usize, full_key: &str) {
+        let read = (id, full_key.to_owned());
+        if let Some(at) = self.footer_reads.get(&read) {
+            self.confirmations.insert(read, *at);
+        }
+    }
 }
 
 impl World {
@@ -215,11 +228,11 @@ impl World {
         Ok(())
     }
 
-    /// The offsets of the committed objects that the broker has found intact just before the loss, or later. These include the inputs
+    /// The offsets of the committed objects that the broker has confirmed shortly before the loss, or later. These include the inputs
     /// of a lost merged object, which a broker checks until it learns of the merge.
     fn confirmed_offsets(&self, id: usize, lost: &LostObject) -> Vec<Range<Offset>> {
         let is_confirmed = |(full_key, name): &(&str, ObjectName)| {
-            let read_at = self.tiered.lost.footer_reads.get(&(id, (*full_key).to_owned()));
+            let read_at = self.tiered.lost.confirmations.get(&(id, (*full_key).to_owned()));
             name.generation == lost.name.generation && read_at.is_some_and(|at| lost.lost_at < at + CONFIRMATION_MS)
         };
         let objects = self.oracle.tiered.partitions[&lost.key].committed_objects();
