@@ -106,8 +106,9 @@ pub struct ReplicaFolder {
     set_aside: Mutex<Arc<[SetAsideDirectory]>>,
     /// See [`Self::take_moved`].
     moved: Mutex<Vec<(String, Option<LeaderEpoch>)>>,
-    /// For each moved or replaced directory that was checked, whether the bucket contains its uploaded records.
-    secured: Mutex<BTreeMap<String, bool>>,
+    /// For each moved or replaced directory that was checked, whether the bucket contains its uploaded records, or why
+    /// that is not certain.
+    secured: Mutex<BTreeMap<String, Result<(), String>>>,
     planted: Planted,
 }
 

@@ -2,13 +2,13 @@
 //! The task that deletes the directories of replicas that moved away without a recent comparison with their leader.
 //!
 //! [`MovedReplica`] decides when a directory may be deleted, and this file sends the necessary requests to the leaders.
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
 use odradek_log::LeaderEpochs;
 use odradek_metadata::Image;
-use odradek_model::BrokerId;
+use odradek_model::{BrokerId, TopicId};
 use odradek_platform::threads::on_blocking_thread;
 use odradek_wire::private::ReadReplicaRequest;
 use tokio::time::Instant;
@@ -28,6 +28,29 @@ const MAX_PAUSE: Duration = Duration::from_mins(10);
 /// be starting.
 const ROUND_OF_WARNING: u32 = 6;
 
+/// A directory that has not been deleted yet.
+struct Kept {
+    moved: MovedReplica,
+    /// When a request to the store last failed for it.
+    failed_at: Option<Instant>,
+}
+
+/// The topics for which a request to the store has failed in this round, with the errors. Their other directories wait for the
+/// next round, so that each topic costs only one timeout.
+#[derive(Default)]
+struct FailedTopics(BTreeMap<TopicId, String>);
+
+impl FailedTopics {
+    fn check(&self, kept: &Kept) -> Result<(), String> {
+        self.0.get(&kept.moved.key.topic).cloned().map_or(Ok(()), Err)
+    }
+
+    fn insert(&mut self, kept: &mut Kept, error: String) {
+        kept.failed_at = Some(Instant::now());
+        self.0.insert(kept.moved.key.topic, error);
+    }
+}
+
 /// Runs until it is dropped.
 pub(crate) async fn run(replicas: Arc<Replicas>, replication: Arc<Replication>) {
     let mut pending = Vec::new();
@@ -36,7 +59,7 @@ pub(crate) async fn run(replicas: Arc<Replicas>, replication: Arc<Replication>) 
         for (name, proven_in) in replicas.folder.take_moved() {
             let folder = Arc::clone(&replicas.folder);
             match on_blocking_thread(move || folder.read_moved_replica(&name, proven_in)).await {
-                Ok(moved) => pending.extend(moved),
+                Ok(moved) => pending.extend(moved.map(|moved| Kept { moved, failed_at: None })),
                 Err(error) => {
                     tracing::warn!(%error, "cannot read the directory of a moved replica; the next start retries");
                 }
@@ -47,23 +70,20 @@ pub(crate) async fn run(replicas: Arc<Replicas>, replication: Arc<Replication>) 
             tokio::time::sleep(POLL_INTERVAL).await;
             continue;
         }
-        let (mut silent, mut has_store_failed) = (BTreeSet::new(), false);
-        for moved in std::mem::take(&mut pending) {
+        let (mut silent, mut failed) = (BTreeSet::new(), FailedTopics::default());
+        for mut kept in std::mem::take(&mut pending) {
             // Securing comes first, since the proof from the bucket may need the records that it uploads.
             let image = replicas.image();
-            let is_in_bucket = Box::pin(is_secured(&moved, &image, &replicas, &mut has_store_failed)).await;
-            replicas.folder.note_secured(&moved.name, is_in_bucket);
-            let is_covered = is_in_bucket
-                && (is_dispensable(&moved, &image, &replicas, &replication, &mut silent).await
-                    || is_uploaded(&moved, &replicas, &mut has_store_failed).await);
-            if !(is_covered && delete(&moved, &replicas).await) {
-                pending.push(moved);
+            let is_covered = is_secured(&mut kept, &image, &replicas, &mut failed).await
+                && (is_dispensable(&kept.moved, &image, &replicas, &replication, &mut silent).await
+                    || is_uploaded(&mut kept, &replicas, &mut failed).await);
+            if !(is_covered && delete(&kept.moved, &replicas).await) {
+                pending.push(kept);
             }
         }
-        // A request that always fails must not keep the later directories from being checked.
-        let rotation = usize::from(has_store_failed).min(pending.len());
-        pending.rotate_left(rotation);
-        for moved in pending.iter().filter(|_| round == ROUND_OF_WARNING) {
+        // A request that always fails must not keep the other directories of its topic from being checked.
+        pending.sort_by_key(|kept| kept.failed_at);
+        for Kept { moved, .. } in pending.iter().filter(|_| round == ROUND_OF_WARNING) {
             tracing::warn!(
                 directory = moved.name,
                 "keeping the directory of a replica that has moved away, because the partition's leader or the bucket has not \
@@ -75,23 +95,30 @@ pub(crate) async fn run(replicas: Arc<Replicas>, replication: Arc<Replication>) 
     }
 }
 
-/// Whether the bucket contains all uploaded records of the directory. The log is opened only if some have to be uploaded again.
-async fn is_secured(moved: &MovedReplica, image: &Image, replicas: &Replicas, has_store_failed: &mut bool) -> bool {
-    let Some(request) = moved.secure_request(image) else { return true };
-    if *has_store_failed {
-        return false;
-    }
+/// Whether the bucket contains all uploaded records of the directory. Also notes the result for the broker's status.
+async fn is_secured(kept: &mut Kept, image: &Image, replicas: &Replicas, failed: &mut FailedTopics) -> bool {
+    let result = Box::pin(secure(kept, image, replicas, failed)).await;
+    let is_secured = result.is_ok();
+    replicas.folder.note_secured(&kept.moved.name, result);
+    is_secured
+}
+
+/// Opens the log only if some of its records have to be uploaded again.
+async fn secure(kept: &mut Kept, image: &Image, replicas: &Replicas, failed: &mut FailedTopics) -> Result<(), String> {
+    let Some(request) = kept.moved.secure_request(image) else { return Ok(()) };
+    failed.check(kept)?;
     let mut result = replicas.uploaded.secure(request.clone()).await;
-    if matches!(result, Err(SecureError::LastCopy(_))) {
-        let (folder, opened, now_ms) = (Arc::clone(&replicas.folder), moved.clone(), replicas.clock.now_ms());
+    if let Err(last_copy @ SecureError::LastCopy(_)) = &result {
+        let (folder, opened, now_ms) = (Arc::clone(&replicas.folder), kept.moved.clone(), replicas.clock.now_ms());
         let log = match on_blocking_thread(move || folder.open_moved_log(&opened, now_ms).map(|log| log.map(Box::new)))
             .await
         {
             Ok(Some(log)) => log,
-            Ok(None) => return true,
+            Ok(None) => return Ok(()),
             Err(error) => {
-                tracing::warn!(directory = moved.name, %error, "cannot open the log of a moved replica; retrying later");
-                return false;
+                let directory = &kept.moved.name;
+                tracing::warn!(directory, %error, "cannot open the log of a moved replica; retrying later");
+                return Err(format!("{last_copy}; the log cannot be opened: {error}"));
             }
         };
         let (epochs, end) = (LeaderEpochs::new(log.epochs().to_vec()), log.log_end_offset());
@@ -99,8 +126,10 @@ async fn is_secured(moved: &MovedReplica, image: &Image, replicas: &Replicas, ha
         result = replicas.uploaded.secure(SecureRequest { offsets, log: Some(local), ..request }).await;
         on_blocking_thread(move || drop(log)).await;
     }
-    *has_store_failed = matches!(result, Err(SecureError::Unavailable(_)));
-    result.is_ok()
+    if let Err(error @ SecureError::Unavailable(_)) = &result {
+        failed.insert(kept, error.to_string());
+    }
+    result.map_err(|error| error.to_string())
 }
 
 /// `silent` collects the leaders that did not respond in this round, so that each of them costs only one timeout.
@@ -132,17 +161,16 @@ async fn is_dispensable(
     response.is_some_and(|response| moved.is_covered_by(&response))
 }
 
-/// Whether the bucket contains the directory's last batch, which the leader may have deleted from its volume. A store that
-/// has failed is not asked again in this round.
-async fn is_uploaded(moved: &MovedReplica, replicas: &Replicas, has_store_failed: &mut bool) -> bool {
+/// Whether the bucket contains the directory's last batch, which the leader may have deleted from its volume.
+async fn is_uploaded(kept: &mut Kept, replicas: &Replicas, failed: &mut FailedTopics) -> bool {
     let image = replicas.image();
-    match moved.next_step(&image) {
-        MovedStep::Ask(_, offset) if !*has_store_failed => {
-            let read = replicas.uploaded.read(&image, moved.key, offset).await;
-            *has_store_failed = read.is_err();
-            read.is_ok_and(|batches| moved.is_covered_by_upload(&batches))
+    let (MovedStep::Ask(_, offset), Ok(())) = (kept.moved.next_step(&image), failed.check(kept)) else { return false };
+    match replicas.uploaded.read(&image, kept.moved.key, offset).await {
+        Ok(batches) => kept.moved.is_covered_by_upload(&batches),
+        Err(error) => {
+            failed.insert(kept, error);
+            false
         }
-        MovedStep::Ask(..) | MovedStep::Delete | MovedStep::Wait => false,
     }
 }
 

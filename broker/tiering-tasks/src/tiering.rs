@@ -245,10 +245,11 @@ impl Tiering {
         };
         // An outage stalls each partition, which must not hide the other problems.
         let stalled: Vec<String> = stalls.iter().filter_map(describe).take(MAX_PROBLEMS).collect();
+        let unsecured = self.context.replicas.folder.unsecured_problems();
         let report = self.context.report.lock();
         let problems = report.blocked.values().chain(&bucket.unreadable).chain(&bucket_manager.problems);
-        let problem_count = problems.clone().count() + stalls.len();
-        let problems = problems.chain(&stalled).take(MAX_PROBLEMS).cloned().collect();
+        let problem_count = problems.clone().count() + stalls.len() + unsecured.len();
+        let problems = problems.chain(&stalled).chain(&unsecured).take(MAX_PROBLEMS).cloned().collect();
         TieringStatus {
             is_probed: report.probe.is_some(),
             store_error: report.probe.clone().and_then(Result::err),

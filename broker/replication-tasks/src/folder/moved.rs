@@ -10,6 +10,7 @@
 //! The new replicas of a tiered partition have not copied the uploaded records. So its directory is always renamed, and also
 //! stays until these records are known to be in the bucket. The old directory of a damaged log that was copied again waits here
 //! for the same reason, and keeps its name.
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use odradek_disk::DiskError;
@@ -107,6 +108,15 @@ fn is_same_batch(own: &BatchHeader, other: &BatchHeader) -> bool {
         && (own.crc == other.crc || ((is_compacted(own) || is_compacted(other)) && shares_timestamp))
 }
 
+/// The directories whose last check has failed, with the errors. A moved directory that a person has deleted does not count.
+fn failures<'a>(
+    secured: &'a BTreeMap<String, Result<(), String>>,
+    all: &'a [SetAsideDirectory],
+) -> impl Iterator<Item = (&'a String, &'a String)> {
+    let failed = secured.iter().filter_map(|(name, result)| Some((name, result.as_ref().err()?)));
+    failed.filter(|(name, _)| !name.ends_with(MOVED_SUFFIX) || all.iter().any(|one| one.name == **name))
+}
+
 impl ReplicaFolder {
     /// The names of the directories of moved replicas that were found or renamed since the last call. Does no I/O.
     pub fn take_moved(&self) -> Vec<(String, Option<LeaderEpoch>)> {
@@ -117,13 +127,18 @@ impl ReplicaFolder {
     pub fn unsecured_count(&self) -> usize {
         let (all, secured) = (self.set_aside(), self.secured.lock());
         let unchecked = all.iter().filter(|one| one.name.ends_with(MOVED_SUFFIX) && !secured.contains_key(&one.name));
-        let is_present = |name: &str| !name.ends_with(MOVED_SUFFIX) || all.iter().any(|one| one.name == name);
-        unchecked.count() + secured.iter().filter(|(name, is_secured)| !**is_secured && is_present(name)).count()
+        unchecked.count() + failures(&secured, &all).count()
+    }
+
+    /// Describes each moved or replaced directory whose last check against the bucket has failed. Does no I/O.
+    pub fn unsecured_problems(&self) -> Vec<String> {
+        let (all, secured) = (self.set_aside(), self.secured.lock());
+        failures(&secured, &all).map(|(name, error)| format!("the directory {name} is kept: {error}")).collect()
     }
 
     /// Notes whether the bucket was found to contain all uploaded records of a moved directory.
-    pub(crate) fn note_secured(&self, name: &str, is_secured: bool) {
-        self.secured.lock().insert(name.to_owned(), is_secured);
+    pub(crate) fn note_secured(&self, name: &str, result: Result<(), String>) {
+        self.secured.lock().insert(name.to_owned(), result);
     }
 
     /// Reads the end of a directory from [`Self::take_moved`]. `None` if it has no topic id.

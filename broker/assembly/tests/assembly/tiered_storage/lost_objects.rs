@@ -10,10 +10,10 @@ use odradek_records::{BatchBuilder, BatchOptions};
 use odradek_wire::ErrorCode;
 use odradek_wire::messages::ElectionType;
 
-use super::cluster::{SHORT_LOCAL_RETENTION, TIERED, TieredCluster};
+use super::cluster::{SHORT_LOCAL_RETENTION, TIERED, TieredCluster, pair};
 use super::store::with_damaged_block;
 use super::value;
-use crate::support::{log_start, now_ms};
+use crate::support::{create_on, log_start, now_ms, produce};
 
 const ONE_BATCH_SEGMENTS: (&str, &str) = ("internal.segment.bytes", "2500");
 
@@ -81,6 +81,45 @@ async fn a_moved_tiered_replica_uploads_a_lost_run_with_the_head_again() {
     tiered.until_local_start(1, 6).await;
     tiered.until_fetch_returns_records(1, 4).await;
     tiered.assert_readable(1, 0..6).await;
+    tiered.cluster.kill_all().await;
+}
+
+/// The names of the directories that a broker keeps for replicas that have moved away.
+fn moved_directories(tiered: &TieredCluster, broker: usize) -> Vec<String> {
+    let entries = fs::read_dir(&tiered.cluster.configs[broker].data_folder).unwrap();
+    let names = entries.map(|entry| entry.unwrap().file_name().into_string().unwrap());
+    names.filter(|name| name.ends_with("-moved")).collect()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_tiered_topic_whose_reads_are_denied_keeps_only_its_own_moved_directory_and_reports_it() {
+    let mut tiered = TieredCluster::three_brokers(&[]).await;
+    let keys = upload_three_segments(&tiered, &[0]).await;
+    let mut client = tiered.cluster.client(0).await;
+    create_on(&mut client, "healthy", &[0], &[TIERED]).await;
+    tiered.cluster.partition(0, "healthy", 0, |partition| partition.leader_id == 0).await;
+    assert_eq!(produce(&mut client, "healthy", pair(0, BatchOptions::default())).await.error_code, 0);
+    wait_until_async("the healthy topic has an object", || tiered.store.objects().len() > keys.len()).await;
+    *tiered.store.denied_prefix.lock() = Some(keys[0].rsplit_once('/').unwrap().0.to_owned());
+    tiered.move_to(&[1]).await;
+    until_problem(&tiered, 0, "-moved is kept: cannot check whether the bucket contains the records").await;
+
+    tiered.move_topic_to("healthy", &[1]).await;
+    let healthy = tiered.cluster.configs[0].data_folder.join("healthy-0");
+    wait_until_async("only the denied topic has a directory", || {
+        !healthy.exists() && matches!(&moved_directories(&tiered, 0)[..], [name] if name.starts_with("t-0."))
+    })
+    .await;
+
+    *tiered.store.denied_prefix.lock() = None;
+    eventually_async(TIMEOUT, async || {
+        let problems = tiered.log_dir(0).await.tiered_storage.problems;
+        ensure!(moved_directories(&tiered, 0).is_empty(), "the directory is still there");
+        ensure!(problems.iter().all(|problem| !problem.contains("is kept")), "{problems:?}");
+        Ok(())
+    })
+    .await
+    .unwrap();
     tiered.cluster.kill_all().await;
 }
 

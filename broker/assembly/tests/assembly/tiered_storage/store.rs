@@ -23,6 +23,8 @@ pub(super) struct RecordingStore {
     pub(super) rejects_substitutes: AtomicBool,
     /// Whether the store acknowledges the upload of a substitute, but changes a byte in its first block.
     pub(super) damages_substitutes: AtomicBool,
+    /// If set, reads of the objects with this prefix are denied.
+    pub(super) denied_prefix: Mutex<Option<String>>,
     /// If set, reads of objects with records are never answered. Each such read holds a clone while it waits.
     pub(super) hanging_reads: Mutex<Option<Arc<()>>>,
     /// If set, all uploads share this link.
@@ -95,6 +97,7 @@ impl RecordingStore {
             requests: Mutex::default(),
             rejects_substitutes: AtomicBool::new(false),
             damages_substitutes: AtomicBool::new(false),
+            denied_prefix: Mutex::default(),
             hanging_reads: Mutex::default(),
             uplink: OnceLock::new(),
             is_hanging: watch::channel(false).0,
@@ -182,6 +185,11 @@ impl ObjectStore for RecordingStore {
     }
 
     fn get_range<'a>(&'a self, key: &'a str, range: Range<u64>) -> StoreFuture<'a, Bytes> {
+        if self.denied_prefix.lock().as_deref().is_some_and(|prefix| key.starts_with(prefix)) {
+            let client = self.memory.client();
+            client.set_client_outage(Some(StoreErrorKind::Denied));
+            return Box::pin(async move { client.get_range(key, range).await });
+        }
         let waiting = self.hanging_reads.lock().clone().filter(|_| parse_object_key(key.to_owned()).is_some());
         if let Some(waiting) = waiting {
             return self.forward(
