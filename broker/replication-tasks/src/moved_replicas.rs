@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use odradek_log::LeaderEpochs;
 use odradek_metadata::Image;
-use odradek_model::{BrokerId, TopicId};
+use odradek_model::{BrokerId, Offset, TopicId};
 use odradek_platform::threads::on_blocking_thread;
 use odradek_wire::private::ReadReplicaRequest;
 use tokio::time::Instant;
@@ -33,6 +33,9 @@ struct Kept {
     moved: MovedReplica,
     /// When a request to the store last failed for it.
     failed_at: Option<Instant>,
+    /// The generation whose objects were found to contain its records, and the end of these records. Later rounds check only what
+    /// was uploaded since, so a directory that is kept for another reason is not downloaded again.
+    secured: Option<(u32, Offset)>,
 }
 
 /// The topics for which a request to the store has failed in this round, with the errors. Their other directories wait for the
@@ -59,7 +62,7 @@ pub(crate) async fn run(replicas: Arc<Replicas>, replication: Arc<Replication>) 
         for (name, proven_in) in replicas.folder.take_moved() {
             let folder = Arc::clone(&replicas.folder);
             match on_blocking_thread(move || folder.read_moved_replica(&name, proven_in)).await {
-                Ok(moved) => pending.extend(moved.map(|moved| Kept { moved, failed_at: None })),
+                Ok(moved) => pending.extend(moved.map(|moved| Kept { moved, failed_at: None, secured: None })),
                 Err(error) => {
                     tracing::warn!(%error, "cannot read the directory of a moved replica; the next start retries");
                 }
@@ -73,10 +76,15 @@ pub(crate) async fn run(replicas: Arc<Replicas>, replication: Arc<Replication>) 
         let (mut silent, mut failed) = (BTreeSet::new(), FailedTopics::default());
         for mut kept in std::mem::take(&mut pending) {
             // Securing comes first, since the proof from the bucket may need the records that it uploads.
-            let image = replicas.image();
-            let is_covered = is_secured(&mut kept, &image, &replicas, &mut failed).await
+            let (image, was_secured) = (replicas.image(), kept.secured.is_some());
+            let mut is_covered = is_secured(&mut kept, &image, &replicas, &mut failed).await
                 && (is_dispensable(&kept.moved, &image, &replicas, &replication, &mut silent).await
                     || is_uploaded(&mut kept, &replicas, &mut failed).await);
+            if is_covered && was_secured {
+                // An object may have been lost since the earlier round.
+                kept.secured = None;
+                is_covered = is_secured(&mut kept, &image, &replicas, &mut failed).await;
+            }
             if !(is_covered && delete(&kept.moved, &replicas).await) {
                 pending.push(kept);
             }
@@ -105,7 +113,14 @@ async fn is_secured(kept: &mut Kept, image: &Image, replicas: &Replicas, failed:
 
 /// Opens the log only if some of its records have to be uploaded again.
 async fn secure(kept: &mut Kept, image: &Image, replicas: &Replicas, failed: &mut FailedTopics) -> Result<(), String> {
-    let Some(request) = kept.moved.secure_request(image) else { return Ok(()) };
+    let Some(mut request) = kept.moved.secure_request(image) else { return Ok(()) };
+    let (generation, uploaded_end) = (request.state.generation, request.offsets.end.min(request.state.tiered_end()));
+    if let Some((_, secured_end)) = kept.secured.filter(|(known, _)| *known == generation) {
+        if secured_end >= uploaded_end {
+            return Ok(());
+        }
+        request.offsets.start = request.offsets.start.max(secured_end);
+    }
     failed.check(kept)?;
     let mut result = replicas.uploaded.secure(request.clone()).await;
     if let Err(last_copy @ SecureError::LastCopy(_)) = &result {
@@ -126,8 +141,10 @@ async fn secure(kept: &mut Kept, image: &Image, replicas: &Replicas, failed: &mu
         result = replicas.uploaded.secure(SecureRequest { offsets, log: Some(local), ..request }).await;
         on_blocking_thread(move || drop(log)).await;
     }
-    if let Err(error @ SecureError::Unavailable(_)) = &result {
-        failed.insert(kept, error.to_string());
+    match &result {
+        Ok(()) => kept.secured = Some((generation, uploaded_end)),
+        Err(error @ SecureError::Unavailable(_)) => failed.insert(kept, error.to_string()),
+        Err(SecureError::LastCopy(_)) => {}
     }
     result.map_err(|error| error.to_string())
 }
@@ -168,6 +185,8 @@ async fn is_uploaded(kept: &mut Kept, replicas: &Replicas, failed: &mut FailedTo
     match replicas.uploaded.read(&image, kept.moved.key, offset).await {
         Ok(batches) => kept.moved.is_covered_by_upload(&batches),
         Err(error) => {
+            // The object may be lost, and then the next round has to upload its records again.
+            kept.secured = None;
             failed.insert(kept, error);
             false
         }

@@ -2,6 +2,7 @@
 //! What replicas keep, and how they go on, after the bucket has lost objects.
 use std::fs;
 use std::sync::atomic::Ordering;
+use std::time::{Duration, Instant};
 
 use anyhow::ensure;
 use odradek_harness::{TIMEOUT, eventually_async, wait_until_async};
@@ -120,6 +121,44 @@ async fn a_tiered_topic_whose_reads_are_denied_keeps_only_its_own_moved_director
     })
     .await
     .unwrap();
+    tiered.cluster.kill_all().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_moved_tiered_directory_that_waits_for_its_leader_is_checked_again_only_before_its_deletion() {
+    let mut tiered = TieredCluster::three_brokers(&[]).await;
+    let [_, leader, old] = tiered.controller_first().await;
+    let keys = upload_three_segments(&tiered, &[leader, old]).await;
+    tiered.store.rejects_substitutes.store(false, Ordering::Relaxed);
+    // Only the leader can prove that it has the last batch.
+    tiered.set_topic(&[("remote.log.copy.disable", "true")]).await;
+    tiered.store.fail();
+    tiered.write(6..8).await;
+    tiered.shut_down(old).await;
+    tiered.move_to(&[leader]).await;
+    tiered.restart(old).await;
+    wait_until_async("the directory is renamed", || !moved_directories(&tiered, old).is_empty()).await;
+    let renamed_at = Instant::now();
+    tiered.cluster.kill(leader).await;
+    tiered.store.recover();
+    eventually_async(TIMEOUT, async || {
+        ensure!(tiered.log_dir(old).await.findings.unsecured_count == 0);
+        Ok(())
+    })
+    .await
+    .unwrap();
+    let reads = |tiered: &TieredCluster| {
+        tiered.store.requests_for_records().iter().filter(|request| request.key == keys[1]).count()
+    };
+    let before = reads(&tiered);
+    // The pauses between the rounds double, so this includes a further round.
+    tokio::time::sleep(renamed_at.elapsed() + Duration::from_millis(1_500)).await;
+    assert_eq!(reads(&tiered), before);
+
+    tiered.store.memory.remove(&keys[1]).unwrap();
+    tiered.restart(leader).await;
+    wait_until_async("the directory is deleted", || moved_directories(&tiered, old).is_empty()).await;
+    assert!(tiered.store.memory.objects().keys().any(|key| key.contains("/substitutes/")));
     tiered.cluster.kill_all().await;
 }
 
