@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use odradek_model::{ObjectEntry, TopicIdPartition};
+use odradek_objects::with_silence_timeout;
 use odradek_tiering::Footer;
 use odradek_tiering::keys::object_key;
 use odradek_tiering::merge::{MergeInput, merge_objects};
@@ -15,7 +16,10 @@ use crate::backups::parallel::in_parallel;
 use crate::bucket::{Bucket, RemoteError};
 use crate::chain;
 
-/// How long the inputs may delay an upload. They have at most a mebibyte of records, and a stage of a flush lasts 75 s.
+/// How long the reads of the inputs may transfer nothing. It is well below the 75 s that a stage of a flush lasts.
+///
+/// The inputs contain at most a mebibyte of records. With a fixed deadline, each merge on a slow link would download a part of them
+/// in vain, and the next upload would try the same again.
 pub(crate) const READ_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The memory that a merge of these inputs takes: their responses, and their batches in the result.
@@ -35,7 +39,7 @@ pub(crate) async fn merge_into(
         return built;
     }
     let reads = in_parallel(inputs.len(), |index| read_input(bucket, key, &inputs[index]));
-    let Ok(Ok(responses)) = tokio::time::timeout(READ_TIMEOUT, reads).await else { return built };
+    let Some(Ok(responses)) = with_silence_timeout(READ_TIMEOUT, reads).await else { return built };
     let prefix = bucket.full_key("");
     let merge = move || {
         let (mut decoded, mut unreadable) = (Vec::new(), None);

@@ -25,11 +25,14 @@ tokio::task_local! {
 pub struct Activity {
     timeout: Duration,
     noted_at: Arc<Mutex<Instant>>,
+    /// The activity of an enclosing timeout, which may cover several requests.
+    outer: Option<Arc<Self>>,
 }
 
 impl Activity {
     fn new(timeout: Duration) -> Self {
-        Self { timeout, noted_at: Arc::new(Mutex::new(Instant::now())) }
+        let outer = CURRENT.try_with(Self::clone).ok().map(Arc::new);
+        Self { timeout, noted_at: Arc::new(Mutex::new(Instant::now())), outer }
     }
 
     /// The activity of the request that is being polled. Outside of a timeout, the result has no effect.
@@ -40,6 +43,9 @@ impl Activity {
     /// Starts the timeout again. An adapter calls this only for work of a limited size, so that each request still ends.
     pub fn note(&self) {
         *self.noted_at.lock() = Instant::now();
+        if let Some(outer) = &self.outer {
+            outer.note();
+        }
     }
 
     /// How long the request may be silent.
@@ -48,7 +54,8 @@ impl Activity {
     }
 }
 
-/// Runs a request to a store. Returns `None` once the request has been silent for `timeout`.
+/// Runs a request to a store. Returns `None` once the request has been silent for `timeout`. If calls are nested, a transfer
+/// starts all their timeouts again.
 pub async fn with_silence_timeout<T>(timeout: Duration, request: impl Future<Output = T>) -> Option<T> {
     let activity = Activity::new(timeout);
     let mut request = pin!(CURRENT.scope(activity.clone(), request));
@@ -99,5 +106,13 @@ mod tests {
         assert_eq!(transfer(1, long).await, Err(StoreFailure::timed_out(DEFAULT_SILENCE_TIMEOUT)));
         assert_eq!(with_silence_timeout(long * 2, transfer(3, long)).await, Some(Ok(())));
         assert_eq!(with_silence_timeout(short / 2, transfer(1, short)).await, None);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn an_enclosing_timeout_sees_the_transfers_of_its_requests() {
+        let limit = Duration::from_secs(10);
+        let nested = |pause| with_silence_timeout(limit, with_silence_timeout(limit * 6, transfer(9, pause)));
+        assert_eq!(nested(limit / 2).await, Some(Some(Ok(()))));
+        assert_eq!(nested(limit * 2).await, None);
     }
 }
