@@ -11,6 +11,7 @@ pub(crate) mod tests;
 use std::cmp::Reverse;
 use std::ops::Range;
 
+use bytes::Bytes;
 use odradek_log::LeaderEpochs;
 use odradek_model::{BucketState, ObjectEntry, ObjectName, Offset, TopicIdPartition};
 use odradek_tiering::Footer;
@@ -41,6 +42,15 @@ pub(crate) enum Found {
     Nothing,
 }
 
+impl Found {
+    fn into_entry(self) -> Option<ObjectEntry> {
+        match self {
+            Self::Fallback(entry) => Some(entry),
+            Self::Unproven(_) | Self::Nothing => None,
+        }
+    }
+}
+
 /// The name under which [`TRUSTED_TEXT`] approves the objects before a hole, given the nearest known object above that hole. As
 /// the name of a substitute, it expires together with the records.
 pub(crate) fn approval_name(above_hole: ObjectName) -> ObjectName {
@@ -55,10 +65,38 @@ pub(crate) async fn find(
     state: &BucketState,
     offset: Offset,
 ) -> Result<Option<ObjectEntry>, RemoteError> {
-    Ok(match search(bucket, key, state, offset).await? {
-        Found::Fallback(entry) => Some(entry),
-        Found::Unproven(_) | Found::Nothing => None,
-    })
+    Ok(search(bucket, key, state, offset).await?.into_entry())
+}
+
+/// As [`find`], but all blocks from `offset` on must be intact.
+pub(crate) async fn find_intact(
+    bucket: &Bucket,
+    key: TopicIdPartition,
+    state: &BucketState,
+    offset: Offset,
+) -> Result<Option<ObjectEntry>, RemoteError> {
+    Ok(Box::pin(Search::new(bucket, key, state, offset).run(offset..Offset::MAX)).await?.into_entry())
+}
+
+/// Reads about `max_bytes` of batches from a fallback, from `offset` on. Returns `None` if no fallback is readable there.
+pub(crate) async fn read_batches(
+    bucket: &Bucket,
+    key: TopicIdPartition,
+    state: &BucketState,
+    offset: Offset,
+    max_bytes: usize,
+) -> Result<Option<Bytes>, RemoteError> {
+    // The read may include a later block that is damaged. Only then is it worth verifying all blocks of each candidate.
+    for offsets in [offset..offset + 1, offset..Offset::MAX] {
+        let Found::Fallback(entry) = Box::pin(Search::new(bucket, key, state, offset).run(offsets)).await? else {
+            break;
+        };
+        let read = chain::read_batches(bucket, key, entry.name, entry.size, offset, max_bytes).await;
+        if let Some(batches) = if_readable(read.inspect_err(|error| bucket.report_unreadable(error)))? {
+            return Ok(Some(batches));
+        }
+    }
+    Ok(None)
 }
 
 /// As [`find`], but also tells whether an approval would help.
@@ -68,17 +106,7 @@ pub(crate) async fn search(
     state: &BucketState,
     offset: Offset,
 ) -> Result<Found, RemoteError> {
-    let mut search = Search::new(bucket, key, state, offset);
-    let mut candidates = search.list_substitutes().await?;
-    // A restore copies a substitute only as a whole.
-    let mut found = Box::pin(search.first_proven(&candidates, 0..Offset::MAX)).await?;
-    if found.is_none() && state.phase.is_tiered() {
-        found = Box::pin(search.first_proven_with_objects(&mut candidates, offset..offset + 1)).await?;
-        if found.is_none() {
-            return Box::pin(search.first_approved(&candidates)).await;
-        }
-    }
-    Ok(found.map_or(Found::Nothing, |footer| Found::Fallback(footer.entry)))
+    Box::pin(Search::new(bucket, key, state, offset).run(offset..offset + 1)).await
 }
 
 /// Finds and remembers a proven object that is no substitute, and is intact as a whole.
@@ -150,6 +178,20 @@ impl<'a> Search<'a> {
         Self { bucket, key, state, offset, membership: Membership::new(bucket, key, state, offset) }
     }
 
+    /// Finds and remembers a proven or approved fallback whose blocks with these offsets are intact.
+    async fn run(&mut self, offsets: Range<Offset>) -> Result<Found, RemoteError> {
+        let mut candidates = self.list_substitutes().await?;
+        // A restore copies a substitute only as a whole.
+        let mut found = Box::pin(self.first_proven(&candidates, 0..Offset::MAX)).await?;
+        if found.is_none() && self.state.phase.is_tiered() {
+            found = Box::pin(self.first_proven_with_objects(&mut candidates, offsets.clone())).await?;
+            if found.is_none() {
+                return Box::pin(self.first_approved(&candidates, offsets)).await;
+            }
+        }
+        Ok(found.map_or(Found::Nothing, |footer| Found::Fallback(footer.entry)))
+    }
+
     /// The substitutes that contain the offset, with the highest end first.
     async fn list_substitutes(&self) -> Result<Vec<Candidate>, RemoteError> {
         let (generation, end) = (self.state.generation, self.offset.saturating_add(1));
@@ -216,9 +258,9 @@ impl<'a> Search<'a> {
 
     /// Finds and remembers a candidate that a hole separates from the proven objects, if a person has approved that. Otherwise
     /// reports how to approve it.
-    async fn first_approved(&self, candidates: &[Candidate]) -> Result<Found, RemoteError> {
+    async fn first_approved(&self, candidates: &[Candidate], offsets: Range<Offset>) -> Result<Found, RemoteError> {
         let Some(ObjectEntry { name: above_hole, .. }) = self.membership.above_hole else { return Ok(Found::Nothing) };
-        let Some(footer) = self.first_with_chains_epoch(candidates).await? else { return Ok(Found::Nothing) };
+        let Some(footer) = self.first_with_chains_epoch(candidates, offsets).await? else { return Ok(Found::Nothing) };
         let approval = object_key(self.key, &approval_name(above_hole));
         let text = if_readable(self.bucket.get(&approval, 0..TRUSTED_TEXT.len() as u64).await)?;
         if text.is_some_and(|text| text == TRUSTED_TEXT) {
@@ -237,34 +279,60 @@ impl<'a> Search<'a> {
     }
 
     /// A candidate that has the chain's records unless another cluster has written it. An ordinary object may be an orphan, so
-    /// its last record must have the chain's leader epoch, and several such objects must agree about a batch.
-    async fn first_with_chains_epoch(&self, candidates: &[Candidate]) -> Result<Option<Footer>, RemoteError> {
+    /// its last record must have the chain's leader epoch, and several such objects must agree about a batch. The blocks of the
+    /// result with these offsets are intact, and a substitute that is intact as a whole goes first.
+    async fn first_with_chains_epoch(
+        &self,
+        candidates: &[Candidate],
+        offsets: Range<Offset>,
+    ) -> Result<Option<Footer>, RemoteError> {
         let Self { bucket, key, state, offset, .. } = *self;
-        let epochs = read_epochs(bucket, key, state).await?;
-        let last_epoch = state.objects.map(|objects| objects.end_epoch);
-        let (mut fitting, mut shortest) = (Vec::new(), None);
-        for &(name, size) in candidates {
-            let Some(footer) = self.verify((name, size), offset..offset + 1).await? else { continue };
-            if is_substitute(&name) {
+        let (substitutes, objects): (Vec<Candidate>, Vec<Candidate>) =
+            candidates.iter().partition(|(name, _)| is_substitute(name));
+        for offsets in [0..Offset::MAX, offsets.clone()] {
+            if let Some(footer) = Box::pin(self.first_intact(&substitutes, offsets)).await? {
                 return Ok(Some(footer));
             }
+        }
+        let epochs = read_epochs(bucket, key, state).await?;
+        let last_epoch = state.objects.map(|objects| objects.end_epoch);
+        let mut fitting = Vec::new();
+        // An object with damage at other offsets still takes part in the comparison.
+        for (name, size) in objects {
+            let Some(footer) = self.verify((name, size), offset..offset + 1).await? else { continue };
             let expected = epochs.as_ref().map_or(last_epoch, |epochs| epochs.epoch_at(name.end - 1));
             if footer.state.end_epoch >= 0 && Some(footer.state.end_epoch) == expected {
                 fitting.push((name, size));
-                shortest = Some(footer);
             }
         }
-        let Some(shortest) = shortest else { return Ok(None) };
+        let Some(&(shortest, _)) = fitting.last() else { return Ok(None) };
         let mut first = None;
-        for (name, size) in fitting {
-            let read = chain::read_batches(bucket, key, name, size, shortest.entry.name.end - 1, 0).await;
+        for &(name, size) in &fitting {
+            let read = chain::read_batches(bucket, key, name, size, shortest.end - 1, 0).await;
             if let Some(batch) = if_readable(read)?
                 && *first.get_or_insert_with(|| batch.clone()) != batch
             {
                 return Ok(None);
             }
         }
-        Ok(Some(shortest))
+        // The comparison says nothing about the records after the end of the shortest object.
+        fitting.retain(|(name, _)| name.end == shortest.end);
+        fitting.reverse();
+        Box::pin(self.first_intact(&fitting, offsets)).await
+    }
+
+    /// The footer of the first candidate whose blocks with these offsets are intact.
+    async fn first_intact(
+        &self,
+        candidates: &[Candidate],
+        offsets: Range<Offset>,
+    ) -> Result<Option<Footer>, RemoteError> {
+        for &candidate in candidates {
+            if let Some(footer) = self.verify(candidate, offsets.clone()).await? {
+                return Ok(Some(footer));
+            }
+        }
+        Ok(None)
     }
 }
 

@@ -211,11 +211,8 @@ impl RepairSource for BucketRepairSource {
                 Err(error) => error,
             };
             let offset = offset.max(state.log_start.0);
-            let Ok(Some(entry)) = Box::pin(fallback::find(bucket, key, &state, offset)).await else {
-                return Err(report(bucket, &error));
-            };
-            let batches = chain::read_batches(bucket, key, entry.name, entry.size, offset, REPAIR_BYTES).await;
-            batches.map_err(|error| report(bucket, &error))
+            let batches = Box::pin(fallback::read_batches(bucket, key, &state, offset, REPAIR_BYTES)).await;
+            batches.ok().flatten().ok_or_else(|| report(bucket, &error))
         })
     }
 

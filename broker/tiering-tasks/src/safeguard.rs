@@ -218,8 +218,7 @@ impl Safeguard {
             Err(reason) => {
                 // Such a log never supplies a substitute, so whatever readers can use has to suffice.
                 if matches!(reason, Obstacle::BeforeAdoption)
-                    && let Some(entry) = Box::pin(fallback::find(bucket, key, state, offset)).await?
-                    && self.is_intact(key, &entry).await?
+                    && let Some(entry) = Box::pin(fallback::find_intact(bucket, key, state, offset)).await?
                 {
                     return Ok(entry.name.end);
                 }

@@ -130,6 +130,29 @@ async fn damaged_substitutes_hide_no_intact_one() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_substitute_with_damage_in_another_block_hides_no_approved_one() {
+    let chain = Chain::of_uploaders(&[1, 2, 3, 4, 4]);
+    lose(&chain, [2, 3, 4]);
+    let [damaged, intact] = [1, 2].map(|number| insert_substitute(&chain, chain.name(2), number));
+    flip(&chain, &damaged, 2);
+    assert_eq!(found_at(&chain, 2000).await, None);
+    approve(&chain);
+    assert_eq!(found_at(&chain, 2000).await, Some(intact));
+    chain.store.remove(&key_of(&intact));
+    assert_eq!(found_at(&chain, 2000).await, Some(damaged));
+    assert_eq!(find_intact(&chain.bucket, KEY, &chain.state(0), 2000).await, Ok(None));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_partly_damaged_substitute_hides_no_intact_object_from_a_caller_that_needs_several_blocks() {
+    let chain = Chain::new(3);
+    flip(&chain, &insert_substitute(&chain, chain.name(1), 1), 2);
+    let found = find_intact(&chain.bucket, KEY, &chain.state(0), 1000).await.unwrap();
+    assert_eq!(found.map(|entry| entry.name), Some(chain.name(1)));
+    assert!(read_batches(&chain.bucket, KEY, &chain.state(0), 1000, READ_BYTES).await.unwrap().is_some());
+}
+
+#[tokio::test(start_paused = true)]
 async fn an_uncommitted_gap_is_no_fallback() {
     let chain = Chain::new(3);
     lose(&chain, [1]);

@@ -144,10 +144,7 @@ impl Search<'_> {
         {
             return Ok(Some(batches));
         }
-        let Some(entry) = bucket.with_retries(|| Box::pin(fallback::find(bucket, key, state, offset))).await? else {
-            return Ok(None);
-        };
-        if_readable(self.read(entry.name, entry.size, offset).await)
+        bucket.with_retries(|| Box::pin(fallback::read_batches(bucket, key, state, offset, READ_BYTES))).await
     }
 
     async fn read(&self, name: ObjectName, size: u64, offset: Offset) -> Result<Bytes, RemoteError> {
