@@ -15,6 +15,7 @@ use odradek_metadata::{BrokerSettingsScope, Image, SettingsResource};
 use odradek_model::{ADOPT_STALL_ID, BucketState, Offset, PARTITION_EPOCH_JUMP, TieredPhase, TopicIdPartition, Voter};
 use odradek_partition::Isolation;
 use odradek_records::Batches;
+use odradek_tiering::decode_object;
 use odradek_tiering::keys::ParsedKey;
 use odradek_tiering::substitute::is_substitute;
 
@@ -396,6 +397,31 @@ impl World {
         };
         let has_expired = name.generation < state.generation || name.end <= state.log_start.0;
         // If the partition has another chain than the original's, the object may be a duplicate.
-        (self.was_live(key, name.id) || is_substitute(&name)) && !has_expired && promised.contains_key(&key)
+        !has_expired
+            && promised.contains_key(&key)
+            && (is_substitute(&name) || (self.was_live(key, name.id) && !self.is_merged_into(state, full_key)))
+    }
+
+    /// Whether another object of this chain contains all batches of an object. The adopted chain may end with a merge that the
+    /// original has stored but never committed, and whose inputs were therefore still live there.
+    fn is_merged_into(&self, state: &BucketState, full_key: &str) -> bool {
+        let ParsedKey::Object(key, input) = parse_full_key(full_key) else { return false };
+        let mut objects = self.tiered.bucket.objects();
+        let Some(content) = self.tiered.adoption.stored.get(full_key) else { return false };
+        let Ok((batches, _)) = decode_object(key, &input, content) else { return false };
+        let mut next = state.objects.map(|objects| objects.head.name.id);
+        while let Some((full_key, name)) = objects.keys().find_map(|full_key| match parse_full_key(full_key) {
+            ParsedKey::Object(owner, name) if owner == key && Some(name.id) == next => Some((full_key.clone(), name)),
+            _ => None,
+        }) {
+            let content = objects.remove(&full_key).expect("the key was just found");
+            if name.base <= input.base {
+                let contains_input = |merged: &[u8]| merged.windows(batches.len().max(1)).any(|part| *part == *batches);
+                return name != input
+                    && decode_object(key, &name, &content).is_ok_and(|(merged, _)| contains_input(&merged));
+            }
+            next = Some(name.previous);
+        }
+        false
     }
 }
