@@ -13,6 +13,7 @@ use std::ops::Range;
 use std::path::Path;
 
 use bytes::Bytes;
+use odradek_log::SegmentSpan;
 use odradek_model::{ObjectName, Offset, TopicIdPartition};
 use odradek_replication_tasks::folder::list_set_aside;
 use odradek_tiering::keys::ParsedKey;
@@ -255,7 +256,18 @@ impl World {
         );
         // A follower that is out of sync may still have to discard its log.
         let is_settled = facts.log_end >= facts.state.tiered_end();
-        (facts.local_start.0..facts.log_end).contains(&offset) && is_settled && (!is_due || self.is_copy_stopped(key))
+        // A segment is deleted only after all its records are uploaded.
+        let is_uploaded = |segment: &SegmentSpan| offset < segment.end && segment.end <= facts.state.tiered_end();
+        let is_blocked = self.has_lost_all_objects(key) && !facts.reader.segment_spans().iter().any(is_uploaded);
+        (facts.local_start.0..facts.log_end).contains(&offset)
+            && is_settled
+            && (!is_due || is_blocked || self.is_copy_stopped(key))
+    }
+
+    /// Whether the store has lost each of several live objects. The leader may then block its uploads until a person acts.
+    fn has_lost_all_objects(&self, key: TopicIdPartition) -> bool {
+        let live = self.oracle.tiered.partitions[&key].live_objects();
+        live.len() > 1 && live.iter().all(|(full_key, _)| self.tiered.bucket.object(full_key).is_none())
     }
 
     fn is_copy_stopped(&self, key: TopicIdPartition) -> bool {
