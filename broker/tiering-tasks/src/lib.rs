@@ -28,6 +28,7 @@ pub mod reads;
 mod replica_source;
 mod safeguard;
 mod scheduler;
+mod sent_object;
 mod steps;
 #[cfg(test)]
 mod test_platform;

@@ -26,7 +26,7 @@ use tokio::time::Instant;
 
 use crate::bucket::{Bucket, RemoteError};
 use crate::log_reads::{FillError, fill, local_producers};
-use crate::uploads::SentObject;
+use crate::sent_object::SentObject;
 use crate::{chain, fallback};
 
 /// A step begins no further object after this time, so that its progress shows before the deletion counts as stalled.

@@ -1,6 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
 //! Builds a planned object from the local log, and stores it in the bucket.
-use std::hash::{DefaultHasher, Hasher as _};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -22,6 +21,7 @@ use crate::job_queue::BackOff;
 use crate::log_reads::{FillError, fill};
 use crate::merges::merge_into;
 use crate::replica_source::producers_of;
+use crate::sent_object::SentObject;
 
 /// Why no object was built.
 #[derive(Debug, thiserror::Error)]
@@ -83,22 +83,6 @@ enum Earlier {
     Footer(Arc<Footer>),
     /// There is no readable footer, so the producers have to come from the log.
     List(ObjectList),
-}
-
-/// What it takes to build an object again under the same key.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) struct SentObject {
-    pub(crate) entry: ObjectEntry,
-    /// A hash of the footer, which contains the checksums of all blocks.
-    footer_hash: u64,
-}
-
-impl SentObject {
-    pub(crate) fn new(entry: ObjectEntry, object: &[u8]) -> Self {
-        let mut hasher = DefaultHasher::new();
-        hasher.write(&object[entry.record_bytes as usize..]);
-        Self { entry, footer_hash: hasher.finish() }
-    }
 }
 
 /// The job that builds one object.

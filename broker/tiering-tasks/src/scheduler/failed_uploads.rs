@@ -13,7 +13,7 @@ use odradek_tiering::upload::{LeaderSteps, UploadLane, UploadPlan};
 
 use super::{Leadership, Scheduler};
 use crate::job_queue::{BackOff, partitions_of};
-use crate::uploads::SentObject;
+use crate::sent_object::SentObject;
 
 #[derive(Clone, Copy)]
 struct FailedUpload {

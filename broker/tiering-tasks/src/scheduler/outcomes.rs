@@ -13,7 +13,8 @@ use tokio_util::sync::CancellationToken;
 use super::{Confirmation, Leadership, Scheduler};
 use crate::bucket::RemoteError;
 use crate::footer_cache::footer_bytes;
-use crate::uploads::{self, BuildError, PutResult, SentObject};
+use crate::sent_object::SentObject;
+use crate::uploads::{self, BuildError, PutResult};
 
 pub(super) enum Outcome {
     /// The request with proposals has ended, with or without success.
