@@ -481,7 +481,10 @@ impl Log {
     }
 
     fn truncate_within_segment(&mut self, offset: Offset, now_ms: Timestamp) -> Result<(), LogError> {
-        while self.active().base_offset >= offset {
+        // Without the segment that starts at `offset`, the log would end before the missing records and count as intact.
+        let follows_damage = !self.shared.damage.within(&(offset - 1..offset)).is_empty();
+        let highest_kept_base = if follows_damage { offset } else { offset - 1 };
+        while self.active().base_offset > highest_kept_base {
             let segment = self.segments.pop().expect("the first segment starts below the new end");
             segment.mark_deleted(&self.cache);
             remove_segment_files(&*self.disk, &self.dir, segment.base_offset)?;
@@ -489,15 +492,20 @@ impl Log {
         let last = self.segments.pop().expect("the first segment starts below the new end");
         last.mark_deleted(&self.cache);
         let base = last.base_offset;
-        let file = self.disk.open(&last.path, OpenMode::ReadWrite)?;
-        let mut aborted = last.with_aborted_transactions(&*self.disk, &self.cache, <[_]>::to_vec)?;
+        // A segment that is emptied is not read, because it may be damaged too.
+        let (file, old_size, mut aborted) = if base == offset {
+            (self.disk.open(&last.path, OpenMode::Create)?, 0, Vec::new())
+        } else {
+            let file = self.disk.open(&last.path, OpenMode::ReadWrite)?;
+            (file, last.size(), last.with_aborted_transactions(&*self.disk, &self.cache, <[_]>::to_vec)?)
+        };
         // The index files have positions beyond the new end. They are written again when the segment is sealed.
         for kind in [FileKind::OffsetIndex, FileKind::TimeIndex, FileKind::AbortedIndex] {
             remove_if_exists(&*self.disk, &kind.path(&self.dir, base))?;
         }
         let mut builder = IndexBuilder::new(base);
-        let mut scanner = BatchScanner::headers(&*file, 0, last.size());
-        let mut order = BatchOrder::unbounded(base, last.size());
+        let mut scanner = BatchScanner::headers(&*file, 0, old_size);
+        let mut order = BatchOrder::unbounded(base, old_size);
         let mut first_timestamp = None;
         // Verifying all batches would slow each failover down. The index in memory vouches for those before its last kept entry.
         let known = last.with_active(|parts| parts.builder.indexes.clone()).unwrap_or_default();

@@ -147,6 +147,32 @@ fn a_crash_during_a_backfill_keeps_the_later_records_and_hides_no_missing_ones()
 }
 
 #[test]
+fn a_truncation_to_the_end_of_missing_records_keeps_them_missing() {
+    for outage in OUTAGES {
+        for call in 0.. {
+            let (disk, mut log) = filled();
+            delete_locally(&mut log, END, NOW_MS).expect("deleted");
+            log.append(produced(END, 0, 0, 1, &[7; 200]), 2, NOW_MS).expect("appended");
+            log.flush().expect("flushed");
+            log.lower_local_start(5).expect("lowered");
+            disk.crash_at(Some(call));
+            let truncated = log.truncate_to(END, NOW_MS).ok().filter(|_| !disk.is_crashed());
+            assert!(truncated.is_none_or(|end| end == END && log.reader().is_damaged()));
+            drop(log);
+            disk.restart(outage);
+            disk.crash_at(None);
+            let (log, _) = open(&disk, options(settings(), false, END, 5));
+            let missing: Vec<_> = log.reader().damage().into_iter().flat_map(|damage| damage.offsets).collect();
+            assert_eq!(missing, (5..END).collect::<Vec<_>>(), "{outage:?} at call {call}");
+            if truncated.is_some() {
+                assert_eq!(log.log_end_offset(), END);
+                break;
+            }
+        }
+    }
+}
+
+#[test]
 fn a_backfill_follows_the_log_start_and_hides_records_whose_markers_may_be_missing() {
     let ((_disk, mut log), (_other_disk, source)) = (filled(), filled());
     let (reader, source) = (log.reader(), source.reader());
