@@ -5,7 +5,7 @@
 //! depend on roles or waiting requests.
 
 use bytes::Bytes;
-use odradek_log::{AppendError, LeaderEpochs, LogError, ProducerSnapshot};
+use odradek_log::{AppendError, DamageKind, LeaderEpochs, LogError, ProducerSnapshot, ReadError};
 use odradek_model::{LeaderEpoch, Offset, Timestamp};
 use odradek_records::Batches;
 use smallvec::SmallVec;
@@ -113,7 +113,9 @@ impl FollowerJob {
             FollowerWork::Truncate { to, diverging_epoch } => {
                 let to = if is_compacted_beyond(&log, to, high_watermark) { 0 } else { to };
                 let end = end_after_truncation(&log, to);
-                if checkpointed > end {
+                if let Err(error) = check_missing_records(&log, to, high_watermark) {
+                    Err(error.into())
+                } else if checkpointed > end {
                     changes.plan_truncation(end);
                     Ok(())
                 } else {
@@ -224,6 +226,24 @@ fn is_compacted_beyond(log: &Log, offset: Offset, high_watermark: Offset) -> boo
     let committed = if log.may_have_gaps() { high_watermark } else { 0 };
     let compacted_end = committed.max(log.first_dirty_offset()).max(log.removal_offset()).min(log.log_end_offset());
     log.local_start().0 < offset && offset < compacted_end
+}
+
+/// Fails if `to` lies within missing records, of which the leader keeps some that are committed. The log would end before all
+/// of them and count as intact, although the replica may still be in the ISR.
+fn check_missing_records(log: &Log, to: Offset, high_watermark: Offset) -> Result<(), LogError> {
+    if !log.reader().is_damaged_at(to) {
+        return Ok(());
+    }
+    match log.reader().read(to - 1, 0, Offset::MAX, true) {
+        Err(ReadError::Damaged(damage))
+            if damage.kind == DamageKind::Missing
+                && damage.offsets.start < high_watermark
+                && (high_watermark..damage.offsets.end).contains(&to) =>
+        {
+            Err(ReadError::Damaged(damage).into())
+        }
+        _ => Ok(()),
+    }
 }
 
 /// Where the log ends after a truncation. A batch is removed as a whole, and the leader's may have other boundaries.
