@@ -47,10 +47,18 @@ pub(super) fn confirmed_leader(image: &Image, partition: &PartitionImage, logs: 
         let proves_a_loss = log.high_watermark > own.end.offset;
         // Each replica applies retention at its own time, so a lower log start is normal. It can bring back records only if a
         // leader has acknowledged DeleteRecords without this replica, and that leader wins here unless it is absent.
-        let has_all_records = log.contains(own) && (has_all_reports || log.log_start >= own.log_start);
+        // The last leader had all committed records before it wrote in a later epoch, so the rest of `own` was never committed.
+        let supersedes = log.end.last_epoch > own.end.last_epoch && is_last_leader(partition, *other);
+        let has_all_records = (log.contains(own) || supersedes) && (has_all_reports || log.log_start >= own.log_start);
         is_unseen(partition, best, *other) && log.progress() > own.progress() && (proves_a_loss || has_all_records)
     };
     Some(present().filter(is_ahead).max_by_key(|(_, report)| report.log.progress()).map_or(best, |(other, _)| other))
+}
+
+/// Whether no other replica has led since this one, and nothing shows that its log is from an earlier time.
+fn is_last_leader(partition: &PartitionImage, broker: BrokerId) -> bool {
+    let last = partition.last_known_isr.iter().rfind(|replica| replica.was_leader);
+    last.is_some_and(|last| last.broker == broker) && !partition.is_older_copy(broker) && partition.lost_logs.is_empty()
 }
 
 /// Whether the broker has registered again since it left the ISR. It then reports as soon as it has recovered its logs.

@@ -113,6 +113,24 @@ fn a_longer_log_replaces_the_eligible_one_only_if_that_loses_nothing() {
 }
 
 #[test]
+fn the_last_leader_replaces_an_eligible_replica_that_has_yet_to_truncate() {
+    let diverging = log(&[(0, 10)]);
+    for (last_leader, leader) in [(log(&[(0, 8), (1, 9)]), 1), (log(&[(0, 8)]), 3)] {
+        let mut test = Outage::new(&[("min.insync.replicas", "1")]);
+        test.start_all(&[1]);
+        // The controller has never heard from these brokers, so it knows that they have not led.
+        for id in [2, 3] {
+            let (broker_id, broker_epoch) = (BrokerId(id), test.cluster.epoch(id));
+            let fence = ChangeBrokerState { broker_id, broker_epoch, state: BrokerState::Fenced, never_heard: true };
+            test.cluster.decide(&ControllerCommand::ChangeBrokerState(fence));
+        }
+        test.start_all(&[2, 3]);
+        assert_eq!((test.report(1, &last_leader), test.report(2, &diverging)), (None, None));
+        assert_eq!(test.report(3, &diverging), Some(leader), "{last_leader:?}");
+    }
+}
+
+#[test]
 fn a_lower_log_start_does_not_win_while_a_replica_is_absent() {
     let mut test = Outage::new(&[("min.insync.replicas", "1")]);
     test.cluster.set(1, BrokerState::Fenced);
