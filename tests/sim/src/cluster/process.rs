@@ -156,9 +156,8 @@ impl Process {
         work.min(now + node.time_until_due().as_millis() as u64)
     }
 
-    /// Whether a timer has woken one of its tasks.
-    pub(super) fn has_ready_task(&self) -> bool {
-        self.host.scheduler.has_ready_task()
+    pub(super) fn scheduler(&self) -> &super::scheduler::Scheduler {
+        &self.host.scheduler
     }
 
     fn poll_node(&mut self) -> bool {

@@ -145,6 +145,11 @@ impl Scheduler {
         self.queues.lock().work.first_key_value().map_or(u64::MAX, |((due, _), _)| *due)
     }
 
+    /// Whether the simulated disk still delays an fsync that the broker has requested.
+    pub(super) fn has_pending_fsync(&self) -> bool {
+        self.queues.lock().work.values().any(|(kind, _)| matches!(kind, WorkKind::Fsync | WorkKind::FsyncCompletion))
+    }
+
     /// Polls the ready task that `choice` selects, or else runs work that is due. Returns false if there is neither.
     pub(super) fn run_next(&self, now: u64, choice: u64) -> bool {
         // A broker survives many panics, by closing a replica or reloading a coordinator. Each of them is still a bug.

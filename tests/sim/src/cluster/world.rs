@@ -324,7 +324,8 @@ impl World {
             }
             self.sim.now = self.timers.advance(self.sim.next_event_at().min(until))?;
             for id in 0..self.machines.len() {
-                if self.sim.is_responsive(id) && self.machines[id].process.as_ref().is_some_and(Process::has_ready_task)
+                if self.sim.is_responsive(id)
+                    && self.machines[id].process.as_ref().is_some_and(|process| process.scheduler().has_ready_task())
                 {
                     self.handle_input(id, QuorumInput::Tick.into());
                 }

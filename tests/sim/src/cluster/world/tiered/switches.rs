@@ -135,16 +135,19 @@ impl World {
     }
 
     /// Whether such copies have to survive a loss of power, because the broker has learned of the switch and has had time for an
-    /// fsync. This does not ask whether the fsync has happened, so that a missing one loses records.
+    /// fsync. This does not ask whether the fsync has happened, so that a missing one loses records. It only waits for the fsyncs
+    /// that the simulated disk delays.
     pub(in crate::cluster) fn has_had_time_to_fsync_only_copies(&mut self, id: usize) -> bool {
         let (now, mut has_had_time) = (self.sim.now, true);
+        let is_disk_busy =
+            self.machines[id].process.as_ref().is_some_and(|process| process.scheduler().has_pending_fsync());
         for (key, generation) in self.only_copies_after_switch(id).collect::<Vec<_>>() {
             let is_current = self.newest_image.tiered(key).is_some_and(|state| state.generation == generation);
             let seen = self.tiered.switches_seen.entry((id, key)).or_insert((generation, now));
             if seen.0 != generation {
                 *seen = (generation, now);
             }
-            has_had_time &= is_current && now - seen.1 >= FSYNC_MS;
+            has_had_time &= is_current && !is_disk_busy && now - seen.1 >= FSYNC_MS;
         }
         has_had_time
     }
