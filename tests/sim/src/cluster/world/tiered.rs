@@ -335,6 +335,15 @@ impl World {
         })
     }
 
+    /// Whether the replica has an open transaction below the tiered end. One that began in deleted records is excused if its
+    /// coordinator and the uploader may both have lost it, because no marker exists then.
+    fn lacks_uploaded_marker(&self, key: TopicIdPartition, facts: &TieredFacts) -> bool {
+        let log_start = facts.state.log_start.0;
+        let may_be_forgotten = self.oracle.may_have_lost_transactions() && self.oracle.records.may_have_lost(key);
+        let is_excused = may_be_forgotten && log_start > 0 && facts.last_stable_offset <= log_start;
+        facts.last_stable_offset < facts.state.tiered_end() && !is_excused
+    }
+
     /// These properties hold even after an unclean election or a loss of power.
     fn find_replica_problem(
         &self,
@@ -356,7 +365,7 @@ impl World {
             (ViolationKind::LogStartRoseWithoutReason, "has a log start above records that were never deleted")
         } else if leads && facts.high_watermark < tiered_end {
             (ViolationKind::LeaderBelowTieredEnd, "leads below the tiered end")
-        } else if leads && facts.high_watermark == facts.log_end && facts.last_stable_offset < tiered_end {
+        } else if leads && facts.high_watermark == facts.log_end && self.lacks_uploaded_marker(key, facts) {
             (ViolationKind::TieredTransactionOpen, "has no marker for a transaction in the bucket")
         } else {
             return None;

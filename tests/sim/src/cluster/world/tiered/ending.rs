@@ -116,7 +116,11 @@ impl World {
             let problem = match &facts {
                 Some(facts) => {
                     let is_leader = self.leader_id(key) == Some(id);
-                    find_unfinished_work(facts, &state, is_leader, self.has_lost_objects(key), tiered)
+                    find_unfinished_work(facts, &state, is_leader, self.has_lost_objects(key), tiered).or_else(|| {
+                        let problem =
+                            (ViolationKind::TieredTransactionOpen, "has no marker for a transaction in the bucket");
+                        self.lacks_uploaded_marker(key, facts).then_some(problem)
+                    })
                 }
                 None => Some((ViolationKind::ReplicaNotInSync, "has no open replica with a tiered state")),
             };
@@ -212,8 +216,6 @@ fn find_unfinished_work(
     } else if is_leader && has_stale_oldest && !has_lost_objects {
         // The entry of the oldest object may have been only in lost lists.
         (ViolationKind::UploadsStuck, "does not commit which object is the oldest")
-    } else if facts.last_stable_offset < tiered_end {
-        (ViolationKind::TieredTransactionOpen, "has no marker for a transaction in the bucket")
     } else if facts.local_start.0 < newest.log_start.0 {
         (ViolationKind::LocalSegmentsKept, "keeps deleted records")
     } else if is_active && facts.removal_offset <= tiered_end && exceeds_local_retention() {
