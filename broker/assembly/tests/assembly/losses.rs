@@ -409,8 +409,8 @@ async fn start_after_power_loss(cluster: &mut Cluster) {
 }
 
 /// Three voters, and the topic `t` on these replicas. A clean restart has fsynced its records, so their corruption counts as damage.
-async fn start_with_ten_fsynced_records(replicas: &[usize]) -> Cluster {
-    let mut cluster = Cluster::with_lease_file().await;
+async fn start_with_ten_fsynced_records(replicas: &[usize], settings: &[(&str, &str)]) -> Cluster {
+    let mut cluster = Cluster::start_with(settings).await;
     cluster.three_voters().await;
     create_on(&mut cluster.client(0).await, "t", replicas, &[("min.insync.replicas", "2")]).await;
     for offset in 0..10 {
@@ -451,7 +451,9 @@ async fn after_a_loss_of_power_of_all_machines_the_most_advanced_replica_leads()
 #[tokio::test(flavor = "multi_thread")]
 async fn after_a_loss_of_power_a_cut_log_wins_with_its_records_but_not_with_a_corrupt_epoch() {
     for has_corrupt_epoch in [false, true] {
-        let mut cluster = start_with_ten_fsynced_records(&[0, 1, 2]).await;
+        // The corrupt epoch could be true, so the controller elects an intact replica only at its timeout.
+        let timeout = has_corrupt_epoch.then_some(("unclean.recovery.timeout.ms", "2000"));
+        let mut cluster = start_with_ten_fsynced_records(&[0, 1, 2], timeout.as_slice()).await;
         for offset in 10..15 {
             assert_eq!(write(&cluster, 0, "t", &[2; 1000]).await, offset);
         }
@@ -462,9 +464,8 @@ async fn after_a_loss_of_power_a_cut_log_wins_with_its_records_but_not_with_a_co
         let (batch_bytes, mut damaged) = (acknowledged.len() / 15, acknowledged.clone());
         damaged[3 * batch_bytes + 16] ^= 1;
         if has_corrupt_epoch {
-            // The last batch but one that has survived claims the next leader epoch. In the very last batch, that epoch could be
-            // true, and the controller would elect an intact replica only at its timeout, as its own tests show.
-            damaged.truncate(13 * batch_bytes);
+            // The last batch that has survived claims the next leader epoch.
+            damaged.truncate(12 * batch_bytes);
             damaged[11 * batch_bytes + 15] += 1;
         } else {
             for segment in &segments[..2] {
@@ -481,7 +482,7 @@ async fn after_a_loss_of_power_a_cut_log_wins_with_its_records_but_not_with_a_co
 #[tokio::test(flavor = "multi_thread")]
 async fn after_a_loss_of_power_damage_among_deleted_records_costs_no_later_one() {
     for replicas in [&[0, 1, 2][..], &[2]] {
-        let mut cluster = start_with_ten_fsynced_records(replicas).await;
+        let mut cluster = start_with_ten_fsynced_records(replicas, &[]).await;
         let segments = [0, 1, 2].map(|id: usize| cluster.configs[id].data_folder.join("t-0/00000000000000000000.log"));
         let fsynced = std::fs::read(&segments[2]).unwrap();
         assert_eq!(write(&cluster, 0, "t", b"deleted").await, 10);

@@ -231,8 +231,9 @@ fn a_log_reclaims_skipped_records_in_a_later_generation_unless_a_deletion_explai
         log.apply_retention(NOW_MS, log.log_end_offset()).expect("applied");
     };
     let (disabled, active) = (BucketPhase::Disabled, BucketPhase::Tiered(TieredPhase::Active));
-    let cases: [(BucketPhase, u32, Change, bool); 7] = [
+    let cases: [(BucketPhase, u32, Change, bool); 8] = [
         (disabled, 3, |_| {}, true),
+        (disabled, 1, |_| {}, true),
         (active, 5, |_| {}, true),
         (active, 1, |_| {}, false),
         (BucketPhase::Tiered(TieredPhase::Stopping), 3, |_| {}, false),
