@@ -1,9 +1,11 @@
 // SPDX-License-Identifier: Apache-2.0
 //! Each start reports a damaged log until the marker is removed, also if an earlier start was interrupted.
 
-use crate::harness::{DIR, NOW_MS, batch, new_log, open, options, path, read_all, small_settings, try_open};
+use crate::harness::{
+    DIR, NOW_MS, batch, expected_log, new_log, open, options, path, read_all, small_settings, try_open,
+};
 use odradek_disk::{Disk, OpenMode, Outage, SimulatedDisk};
-use odradek_log::{ExpectedLog, LogOptions, LogSettings, remove_damage_marker};
+use odradek_log::{LogOptions, LogSettings, remove_damage_marker};
 use odradek_model::Offset;
 use std::path::Path;
 
@@ -30,7 +32,7 @@ impl Harm {
 }
 
 fn expecting(end_offset: Offset, writes_survived: bool) -> LogOptions {
-    let expected = ExpectedLog { existed: true, end_offset, writes_survived, may_be_lost: true, max_epoch: i32::MAX };
+    let expected = expected_log(end_offset, writes_survived);
     LogOptions { expected: Some(expected), ..options(small_settings(), false, 0, 0) }
 }
 
@@ -216,13 +218,7 @@ fn after_a_power_failure_a_log_is_damaged_if_checkpointed_records_are_missing() 
     for harm in [Harm::Flipped, Harm::Lengthened, Harm::Hole] {
         for end_offset in [END, 0] {
             let disk = harmed(harm);
-            let expected = ExpectedLog {
-                existed: true,
-                end_offset,
-                writes_survived: false,
-                may_be_lost: true,
-                max_epoch: i32::MAX,
-            };
+            let expected = expected_log(end_offset, false);
             let (_, report) = open(&disk, LogOptions { expected: Some(expected), ..expecting(0, false) });
             assert!(report.truncation.is_some(), "{harm:?}");
             // Without a checkpoint the truncated batch may be one whose fsync had not returned.

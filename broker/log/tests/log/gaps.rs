@@ -3,10 +3,11 @@
 //! The tests filter the segments by hand, by the rules in `docs/protocol/replication.md`, "Compacted logs".
 
 use crate::harness::{
-    DIR, NOW_MS, batch, new_disk, new_log, open, options, path, produced, read_all, small_settings, try_open,
+    DIR, NOW_MS, batch, expected_log, new_disk, new_log, open, options, path, produced, read_all, small_settings,
+    try_open,
 };
 use odradek_disk::{Disk, OpenMode, Outage, SimulatedDisk, read_small_file};
-use odradek_log::{AppendError, ExpectedLog, Log, LogOptions, LogSettings};
+use odradek_log::{AppendError, Log, LogOptions, LogSettings};
 use odradek_model::{Offset, TimestampType};
 use odradek_records::{Batch, BatchBuilder, BatchHeader, BatchOptions, Batches, HEADER_BYTES};
 use std::collections::{BTreeMap, BTreeSet};
@@ -152,13 +153,7 @@ fn recovery_of_a_compacted_log_truncates_nothing() {
                 if loses_epochs {
                     disk.remove_file(&path("leader-epoch-checkpoint")).expect("removed");
                 }
-                let whole = ExpectedLog {
-                    existed: true,
-                    end_offset: END,
-                    writes_survived: true,
-                    may_be_lost: true,
-                    max_epoch: i32::MAX,
-                };
+                let whole = expected_log(END, true);
                 let options =
                     LogOptions { expected: Some(whole), ..options(small_settings(), was_closed, recovery_point, 0) };
                 let (mut log, report) = open(&disk, options);

@@ -2,7 +2,7 @@
 //! Helpers of the log's tests: logs on a simulated disk, batches, and reading a whole log.
 
 use odradek_disk::{Disk, SimulatedDisk};
-use odradek_log::{Log, LogError, LogOptions, LogReader, LogRecoveryReport, LogSettings, SegmentCache};
+use odradek_log::{ExpectedLog, Log, LogError, LogOptions, LogReader, LogRecoveryReport, LogSettings, SegmentCache};
 use odradek_model::{Offset, ProducerIdAndEpoch, TopicId, TransactionVersion};
 use odradek_records::{BatchBuilder, BatchOptions, Batches, Compression, TransactionMarker, ValidatedBatch};
 use std::path::{Path, PathBuf};
@@ -41,6 +41,11 @@ pub(crate) fn options(
     let (dir, topic_id, expected) = (DIR.into(), topic_id(), None);
     let reserve = None;
     LogOptions { dir, topic_id, settings, had_clean_shutdown, recovery_point, log_start_offset, expected, reserve }
+}
+
+/// What a start expects of a log that has existed, if it does not know the partition's leader epoch.
+pub(crate) fn expected_log(end_offset: Offset, writes_survived: bool) -> ExpectedLog {
+    ExpectedLog { existed: true, end_offset, writes_survived, may_be_lost: true, max_epoch: i32::MAX }
 }
 
 pub(crate) fn try_open(disk: &SimulatedDisk, options: LogOptions) -> Result<(Log, LogRecoveryReport), LogError> {

@@ -1,9 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
 //! Logs that are created and flushed together, and the file operations that each of many logs costs.
 
-use crate::harness::{NOW_MS, batch, cache, new_disk, open, options, read_all, topic_id};
+use crate::harness::{NOW_MS, batch, cache, expected_log, new_disk, open, options, read_all, topic_id};
 use odradek_disk::{Disk, DiskOperation, Fault, OpenMode, Outage, SimulatedDisk};
-use odradek_log::{ExpectedLog, Log, LogOptions, LogSettings, LogVolume, VolumeReserve, read_topic_id};
+use odradek_log::{Log, LogOptions, LogSettings, LogVolume, VolumeReserve, read_topic_id};
 use odradek_model::{Offset, TopicId};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -23,8 +23,7 @@ fn open_volume(disk: &SimulatedDisk, had_clean_shutdown: bool) -> LogVolume {
 }
 
 fn closed_at(dir: &Path, end_offset: Offset) -> LogOptions {
-    let expected =
-        Some(ExpectedLog { existed: true, end_offset, writes_survived: true, may_be_lost: true, max_epoch: i32::MAX });
+    let expected = Some(expected_log(end_offset, true));
     LogOptions { dir: dir.into(), expected, ..options(LogSettings::default(), true, end_offset, 0) }
 }
 

@@ -2,7 +2,7 @@
 //! A loss of power together with one damaged byte. The other replicas may have lost all records above the recovery point, so this
 //! log must keep them, and must never look more advanced than it is.
 
-use crate::harness::{NOW_MS, files, new_log, open, options, path, records};
+use crate::harness::{NOW_MS, expected_log, files, new_log, open, options, path, records};
 use odradek_disk::{Disk, OpenMode, Outage, SimulatedDisk, read_small_file, write_file_durably};
 use odradek_log::{ExpectedLog, Log, LogOptions, LogSettings};
 use odradek_model::{LeaderEpoch, Offset};
@@ -54,13 +54,7 @@ fn reopen(file: EpochFile, log_start: Offset, (batch, byte, mask): (usize, usize
     disk.corrupt(&files(&disk, "log")[0], batch as u64 * batch_bytes + byte as u64, mask);
     disk.sync_dir(&path("")).expect("synced");
     disk.restart(Outage::PowerLossOfAllUnsynced);
-    let expected = ExpectedLog {
-        existed: true,
-        end_offset: RECOVERY_POINT,
-        writes_survived: false,
-        may_be_lost: true,
-        max_epoch: CURRENT_EPOCH,
-    };
+    let expected = ExpectedLog { max_epoch: CURRENT_EPOCH, ..expected_log(RECOVERY_POINT, false) };
     let options = options(LogSettings::default(), false, RECOVERY_POINT, log_start);
     let (log, report) = open(&disk, LogOptions { expected: Some(expected), ..options });
     (log, report.damage.is_some())

@@ -9,11 +9,11 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use odradek_disk::{Disk, OpenMode, Outage, read_small_file};
-use odradek_log::{ExpectedLog, LogError, LogOptions, LogRecoveryReport, ReadError, VerificationStep};
+use odradek_log::{LogError, LogOptions, LogRecoveryReport, ReadError, VerificationStep};
 use odradek_model::Offset;
 use odradek_records::Batches;
 
-use crate::harness::{DIR, path, topic_id};
+use crate::harness::{DIR, expected_log, path, topic_id};
 use crate::model::Verdict;
 use crate::model::compare::compare_epochs;
 use crate::model::history::{History, Process};
@@ -199,13 +199,7 @@ impl History<'_> {
         self.process = None;
         self.disk.restart(Outage::ProcessDeath);
         let (recovery_point, log_start_offset) = (self.checkpoints.recovery_point, self.checkpoints.log_start);
-        let expected = ExpectedLog {
-            existed: true,
-            end_offset: recovery_point,
-            writes_survived: true,
-            may_be_lost: true,
-            max_epoch: i32::MAX,
-        };
+        let expected = expected_log(recovery_point, true);
         let options = LogOptions {
             dir: DIR.into(),
             topic_id: topic_id(),

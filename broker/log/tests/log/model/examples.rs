@@ -13,7 +13,8 @@ use odradek_model::Offset;
 use odradek_records::{BatchBuilder, BatchOptions, ValidatedBatch};
 
 use crate::harness::{
-    DIR, NOW_MS, abort, batch, cache, new_disk, new_log, open, options, read_all, small_settings, transactional,
+    DIR, NOW_MS, abort, batch, cache, expected_log, new_disk, new_log, open, options, read_all, small_settings,
+    transactional,
 };
 
 /// More than half of a segment.
@@ -36,13 +37,7 @@ fn aborted(log: &Log) -> Vec<(i64, Offset, Offset)> {
 /// Opens the log after the end of the process, with these checkpoints.
 fn reopen(disk: &SimulatedDisk, is_clean: bool, recovery_point: Offset, log_start: Offset) -> (Log, LogRecoveryReport) {
     disk.restart(Outage::ProcessDeath);
-    let expected = ExpectedLog {
-        existed: true,
-        end_offset: recovery_point,
-        writes_survived: true,
-        may_be_lost: true,
-        max_epoch: i32::MAX,
-    };
+    let expected = expected_log(recovery_point, true);
     open(
         disk,
         LogOptions { expected: Some(expected), ..options(small_settings(), is_clean, recovery_point, log_start) },
@@ -242,8 +237,7 @@ fn truncated_records_do_not_return_after_a_kill_and_a_later_power_loss() {
 #[test]
 fn a_log_whose_creation_was_interrupted_survives_a_later_power_loss() {
     let with = |existed| {
-        let expected =
-            ExpectedLog { existed, end_offset: 0, writes_survived: !existed, may_be_lost: true, max_epoch: i32::MAX };
+        let expected = ExpectedLog { existed, ..expected_log(0, !existed) };
         LogOptions { expected: Some(expected), ..options(small_settings(), false, 0, 0) }
     };
     for call in 0..12 {

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use odradek_disk::{Disk, Outage};
 use odradek_log::{Log, LogOptions, LogRecoveryReport};
 
-use crate::harness::{DIR, topic_id};
+use crate::harness::{DIR, expected_log, topic_id};
 use crate::model::Verdict;
 use crate::model::history::{Checkpoints, History, Process};
 use crate::model::open_files::Neighbours;
@@ -113,10 +113,7 @@ impl History<'_> {
                 log_start_offset: log_start,
                 expected: Some(odradek_log::ExpectedLog {
                     existed: !is_new,
-                    end_offset,
-                    writes_survived,
-                    may_be_lost: true,
-                    max_epoch: i32::MAX,
+                    ..expected_log(end_offset, writes_survived)
                 }),
                 reserve: None,
             };

@@ -18,7 +18,7 @@ use odradek_log::{
 use odradek_model::{Offset, ProducerIdAndEpoch, TopicName, TopicPartition, TransactionVersion};
 use odradek_records::{BatchBuilder, BatchOptions, TransactionMarker, ValidatedBatch};
 
-use crate::harness::{NOW_MS, new_disk, topic_id};
+use crate::harness::{NOW_MS, expected_log, new_disk, topic_id};
 use crate::model::history::Opener;
 use crate::model::{Events, Verdict, seeds};
 
@@ -299,13 +299,7 @@ impl<'a> VolumeHistory<'a> {
             had_clean_shutdown,
             recovery_point,
             log_start_offset: start,
-            expected: Some(ExpectedLog {
-                existed,
-                end_offset: end,
-                writes_survived: true,
-                may_be_lost: true,
-                max_epoch: i32::MAX,
-            }),
+            expected: Some(ExpectedLog { existed, ..expected_log(end, true) }),
             reserve: Some(Arc::clone(&self.reserve)),
         };
         let opened = (self.open)(Arc::new(self.disk.clone()), Arc::default(), options, NOW_MS);

@@ -60,17 +60,24 @@ impl Test {
     }
 }
 
+/// A chain up to offset 80, a snapshot that ends at `snapshot_end`, and a cluster whose volumes were restored to offset 30. Also
+/// returns the id of the bucket conflict.
+async fn restore_before(snapshot_end: Offset) -> (Test, i64) {
+    let mut test = Test::new();
+    test.upload_chain_of_one_leader(80);
+    test.commit(0, 30);
+    let old = test.image.clone();
+    test.commit(0, snapshot_end);
+    let conflict_id = test.restore_later(old).await;
+    (test, conflict_id)
+}
+
 #[tokio::test(start_paused = true)]
 async fn an_adoption_keeps_all_records_whichever_run_of_objects_has_substitutes() {
     let runs = (2..8).flat_map(|first| (first + 1..=8.min(first + 3)).map(move |end| first..end));
     for lost in runs {
         for (snapshot_end, is_truncated) in [(50, false), (50, true), (80, false), (80, true)] {
-            let mut test = Test::new();
-            test.upload_chain_of_one_leader(80);
-            test.commit(0, 30);
-            let old = test.image.clone();
-            test.commit(0, snapshot_end);
-            let conflict_id = test.restore_later(old).await;
+            let (mut test, conflict_id) = restore_before(snapshot_end).await;
             for object in &test.chain[lost.clone()] {
                 test.replace(object, is_truncated);
             }
@@ -85,12 +92,7 @@ async fn an_adoption_keeps_all_records_whichever_run_of_objects_has_substitutes(
 async fn an_adoption_reaches_the_end_of_the_snapshot_whichever_run_of_objects_is_lost() {
     let runs = (2..8).flat_map(|first| (first + 1..=8).map(move |end| first..end));
     for (lost, snapshot_end) in runs.flat_map(|lost| [50, 80].map(|end| (lost.clone(), end))) {
-        let mut test = Test::new();
-        test.upload_chain_of_one_leader(80);
-        test.commit(0, 30);
-        let old = test.image.clone();
-        test.commit(0, snapshot_end);
-        let conflict_id = test.restore_later(old).await;
+        let (mut test, conflict_id) = restore_before(snapshot_end).await;
         for object in &test.chain[lost.clone()] {
             test.store.remove(&test.path(object));
         }
