@@ -230,9 +230,10 @@ check-backups: setup-base setup-minio ## Damages each region of each kind of obj
 	tools/checks/run backups $(ARGS)
 
 .PHONY: check-stores
-check-stores: setup-base ## The contract of object stores with MinIO, SeaweedFS and Azurite; ARGS=name.
+check-stores: setup-base ## The contract of object stores with MinIO, SeaweedFS and Azurite, and the use of a slow link; ARGS=name.
 	@tools/setup/install stores
 	$(BUILD) cargo_test --test stores -- --include-ignored $(ARGS)
+	$(if $(ARGS),,$(BUILD) cargo_test --test assembly -- --ignored --nocapture a_link_of_10_megabits)
 
 .PHONY: check-isolation
 check-isolation: setup-base ## Attacks a broker with every request, with and without an account, while other clients are measured; ARGS=--help for more.

@@ -159,8 +159,8 @@ STORAGE = [
         "others": part(
             f"make check-backups ARGS='volumes::backups:: {skip('::upgrade::', 'every_region')}'", 8, needs=("root", "micromamba")),
     }, setup="make setup-base setup-minio", build=debug_build("clients"), needs=("micromamba",)),
-    Check("check-stores", "make check-stores", 3, days=30,
-          setup="tools/setup/install base stores", build="cargo_test --no-run --test stores", needs=("micromamba",)),
+    Check("check-stores", "make check-stores", 5, days=30,
+          setup="tools/setup/install base stores", build="cargo_test --no-run --test stores --test assembly", needs=("micromamba",)),
     # `make check-upgrade` would compile the earlier version again.
     Check("check-upgrade", 'ODRADEK_EARLIER_BROKER_BIN="$CARGO_TARGET_DIR/earlier/debug/odradek-broker" tools/checks/run upgrade', 10,
           days=14, setup="make setup-clients", build=debug_build("clients") + " && tools/checks/upgrade --build"),

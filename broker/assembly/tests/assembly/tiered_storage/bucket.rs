@@ -238,7 +238,7 @@ async fn the_tiered_copy_quota_holds_uploads_back_until_it_is_raised() {
 
 /// The simulation checks the same share with tiny objects. This test has objects of 12 MB and the default timeout.
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "waits 80 s for a slow link: make test-all"]
+#[ignore = "waits 80 s for a slow link: make check-stores"]
 #[expect(clippy::print_stdout, reason = "the figure is read, not only judged")]
 async fn a_tiered_backlog_uses_most_of_a_link_of_10_megabits() {
     const BYTES_PER_SECOND: u32 = 1_250_000;
