@@ -74,7 +74,7 @@ impl BrokerSteps {
     }
 
     pub(crate) async fn answer(&self, request: BackupStepRequest) -> BackupStepResponse {
-        let BackupStepRequest { kind, mut partitions } = request;
+        let BackupStepRequest { kind, mut partitions, .. } = request;
         partitions.truncate(BackupStepRequest::MAX_PARTITIONS);
         let mut results = vec![NOT_YET; partitions.len()];
         let Some(broker_epoch) = self.own_epoch() else {
@@ -102,7 +102,13 @@ impl BrokerSteps {
         let replicas = Arc::clone(&self.context.replicas);
         let usage = on_blocking_thread(move || replicas.volume_usage()).await;
         let free_bytes = usage.map_or(-1, |(used, total)| i64::try_from(total - used).unwrap_or(i64::MAX));
-        BackupStepResponse { broker_epoch, free_bytes, problem: problem.unwrap_or_default().into(), results }
+        BackupStepResponse {
+            broker_epoch,
+            free_bytes,
+            problem: problem.unwrap_or_default().into(),
+            results,
+            stable_offsets: Vec::new(),
+        }
     }
 
     /// Runs on another thread, because it locks thousands of replicas.
@@ -219,7 +225,7 @@ where
             partitions.push(StepPartition { topic_id: key.topic.0, partition: key.partition, leader_epoch });
         }
         let count = partitions.len();
-        let mut response = send(BackupStepRequest { kind, partitions }).await?;
+        let mut response = send(BackupStepRequest { kind, partitions, cut_id: 0 }).await?;
         if response.results.len() != count {
             return Err(format!("broker {broker} has sent {} results for {count} partitions", response.results.len()));
         }

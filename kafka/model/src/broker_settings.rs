@@ -21,8 +21,8 @@ pub use self::groups::{GROUP_SETTINGS, check_group_settings};
 pub use self::setting::{BrokerSetting, DynamicScope, GroupSetting};
 pub use self::share_groups::{DEAD_LETTER_TOPIC, ShareGroupConfig};
 pub use self::tiering::{
-    ADOPT_STALL_ID, BACKUP_ENABLE, DELETED_TOPIC_RETENTION, PURGE_TOPIC, RESTORE_TOPIC, RESUME_STALL_ID,
-    TIERED_STORAGE_ENABLE,
+    ADOPT_STALL_ID, BACKUP_ENABLE, BACKUP_HISTORY, DELETED_TOPIC_RETENTION, PURGE_TOPIC, RESTORE_TOPIC,
+    RESUME_STALL_ID, RETENTION_PAUSED, SPARSE_HISTORY, SPARSE_INTERVAL, TIERED_STORAGE_ENABLE,
 };
 pub use self::unused::{Treatment, UnusedSetting};
 use crate::{SettingKind, SettingSupport, TopicSettings};

@@ -29,10 +29,11 @@ mod topic_settings;
 pub use account::Account;
 pub use allowances::{AllowanceExceeded, AllowanceHolder, Allowances};
 pub use broker_settings::{
-    ADOPT_STALL_ID, BACKUP_ENABLE, BALANCE_MIN_LOAD, BALANCE_TIME_DIVISOR, BROKER_SETTINGS, BrokerSetting,
-    CORDONED_LOG_DIRS, DEAD_LETTER_TOPIC, DELETED_TOPIC_RETENTION, DynamicScope, GROUP_SETTINGS, GroupSetting,
-    PURGE_TOPIC, RESTORE_TOPIC, RESUME_STALL_ID, SettingNotice, ShareGroupConfig, TIERED_STORAGE_ENABLE, Treatment,
-    UnusedSetting, check_broker_settings, check_group_settings, dynamic_broker_setting,
+    ADOPT_STALL_ID, BACKUP_ENABLE, BACKUP_HISTORY, BALANCE_MIN_LOAD, BALANCE_TIME_DIVISOR, BROKER_SETTINGS,
+    BrokerSetting, CORDONED_LOG_DIRS, DEAD_LETTER_TOPIC, DELETED_TOPIC_RETENTION, DynamicScope, GROUP_SETTINGS,
+    GroupSetting, PURGE_TOPIC, RESTORE_TOPIC, RESUME_STALL_ID, RETENTION_PAUSED, SPARSE_HISTORY, SPARSE_INTERVAL,
+    SettingNotice, ShareGroupConfig, TIERED_STORAGE_ENABLE, Treatment, UnusedSetting, check_broker_settings,
+    check_group_settings, dynamic_broker_setting,
 };
 pub use coordinator_kind::{
     CoordinatorKind, MANAGED_REPLICATION_FACTOR, MANAGED_TOPICS, OFFSETS_TOPIC, SHARE_STATE_TOPIC, TRANSACTIONS_TOPIC,

@@ -236,6 +236,7 @@ fn answer_backup_step(dispatcher: &Dispatcher, request: PrivateRequest<'_>) -> R
                 free_bytes: -1,
                 problem: format!("broker {id} has no object store; add tieredStorage to its configuration").into(),
                 results: vec![-1; request.partitions.len()],
+                stable_offsets: Vec::new(),
             },
         };
         reply(header, &response).map_or_else(RequestOutcome::Close, RequestOutcome::Reply)

@@ -73,6 +73,7 @@ impl Broker {
                 .filter_map(|(id, topic)| deleted_topic_report(*id, topic, retention_ms))
                 .collect(),
             topic_restore: restore.unwrap_or_default(),
+            ..BackupReport::default()
         })
     }
 

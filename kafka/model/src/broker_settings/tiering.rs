@@ -16,13 +16,26 @@ pub const RESUME_STALL_ID: &str = "remote.log.resume.stall.id";
 /// The setting with which the partitions that are not tiered get a backup in the bucket.
 pub const BACKUP_ENABLE: &str = "remote.log.backup.enable";
 
+/// The setting that says how long a cluster with backups keeps all its snapshots.
+pub const BACKUP_HISTORY: &str = "remote.log.backup.history.ms";
+
+/// The setting that says how long a cluster with backups keeps some of its snapshots.
+pub const SPARSE_HISTORY: &str = "remote.log.backup.sparse.history.ms";
+
+/// The setting with the time between the snapshots that [`SPARSE_HISTORY`] keeps.
+pub const SPARSE_INTERVAL: &str = "remote.log.backup.sparse.interval.ms";
+
+/// The setting that keeps retention from deleting records. The restore of a moment in the past switches it on.
+pub const RETENTION_PAUSED: &str = "log.retention.paused";
+
 /// The setting that says how long a deleted topic can be restored.
 pub const DELETED_TOPIC_RETENTION: &str = "remote.log.deleted.topic.retention.ms";
 
-/// A request to restore a deleted topic. It is sent like a setting for all brokers, but is never stored.
+/// A request to restore a topic. It is sent like a setting for all brokers, but is never stored.
 ///
-/// The value is `TOPIC NEW_NAME NEW_ID`, optionally followed by `accept-loss`. `TOPIC` is a name, which stands for its
-/// newest kept deletion, or `id:` and an id. Ids are written as 32 hexadecimal digits.
+/// The value is `TOPIC NEW_NAME NEW_ID`, optionally followed by `accept-loss`, and by `at:` and a time in milliseconds since
+/// the Unix epoch. `TOPIC` is a name, or `id:` and an id. Ids are written as 32 hexadecimal digits. Without a time, `TOPIC` has
+/// to stand for exactly one deleted topic that is still kept.
 pub const RESTORE_TOPIC: &str = "remote.log.restore.topic";
 
 /// A request to give up the objects of a deleted topic, which is sent like [`RESTORE_TOPIC`]. The value is `id:` and an
@@ -32,6 +45,13 @@ pub const PURGE_TOPIC: &str = "remote.log.purge.topic";
 const POSITIVE: SettingKind = SettingKind::Long { min: 1 };
 
 pub(super) const SETTINGS: &[BrokerSetting] = &[
+    for_all_brokers(obeyed(
+        RETENTION_PAUSED,
+        SettingKind::Boolean,
+        "false",
+        "Whether all topics keep the records that exceed their `retention.ms` or `retention.bytes`. The restore of a \
+         moment in the past sets it, so that the recovered records do not expire at once. Not in Kafka.",
+    )),
     obeyed(
         "remote.fetch.max.wait.ms",
         SettingKind::int_from(1),
@@ -58,9 +78,29 @@ pub(super) const SETTINGS: &[BrokerSetting] = &[
         BACKUP_ENABLE,
         SettingKind::Boolean,
         "false",
-        "Whether the topics that are not tiered get a backup in the bucket. The active controller's value applies to \
-         the whole cluster. Not in Kafka.",
+        "Whether the topics that are not tiered get a backup in the bucket. The cluster stores the value that its active \
+         controller specifies, so only an explicit `false` ends a backup. Not in Kafka.",
     ),
+    for_all_brokers(obeyed(
+        BACKUP_HISTORY,
+        SettingKind::Long { min: 0 },
+        "86400000",
+        "How long a cluster with backups keeps each snapshot and the objects that it needs, so that its moment can be \
+         restored. Deleted records stay in the bucket that much longer. Not in Kafka.",
+    )),
+    for_all_brokers(obeyed(
+        SPARSE_HISTORY,
+        SettingKind::Long { min: 0 },
+        "0",
+        "How long a cluster with backups keeps one snapshot for each `remote.log.backup.sparse.interval.ms`. It only \
+         matters if it exceeds `remote.log.backup.history.ms`. Not in Kafka.",
+    )),
+    for_all_brokers(obeyed(
+        SPARSE_INTERVAL,
+        POSITIVE,
+        "86400000",
+        "Time between the snapshots that are kept for `remote.log.backup.sparse.history.ms`. Not in Kafka.",
+    )),
     obeyed(
         "remote.log.block.bytes",
         SettingKind::Int { min: 1, max: 4 << 20 },

@@ -79,13 +79,13 @@ pub struct BackupReport {
     pub is_reported: bool,
     /// Whether the topics that are not tiered get backups.
     pub is_enabled: bool,
-    /// A restore brings back all records that protected topics acknowledged before this time. It is 0 if unknown.
+    /// The moment that a restore brings back, with all records that protected topics had acknowledged. It is 0 if unknown.
     pub recovery_point_ms: i64,
     /// The age of the recovery point. If that is unknown, the age of the last known one or of the controller's term.
     pub recovery_point_age_ms: i64,
-    /// A partition that holds the recovery point back, with the reason; empty if there is none.
+    /// What holds the recovery point back, such as a partition; empty if nothing does.
     pub lagging: Text,
-    /// Number of topics whose records are not uploaded.
+    /// Number of topics whose records a restore would not bring back.
     pub unprotected_count: i32,
     /// The names of at most 100 of these topics.
     pub unprotected: Vec<Text>,
@@ -93,8 +93,26 @@ pub struct BackupReport {
     pub deleted_count: i32,
     /// The 100 most recently deleted of these topics.
     pub deleted: Vec<DeletedTopicReport>,
-    /// The latest restore of a deleted topic.
+    /// The latest restore of a topic.
     pub topic_restore: TopicRestoreReport,
+    /// The earlier moments that can be restored.
+    #[wire(versions = "2+", tag = 0, tagged = "2+", ignorable)]
+    pub history: HistoryReport,
+}
+
+/// The snapshots that the bucket keeps, and what they cost.
+#[derive(Clone, Debug, PartialEq, Eq, Wire)]
+pub struct HistoryReport {
+    /// How long all snapshots are kept.
+    pub length_ms: i64,
+    /// How long the thinned-out snapshots are kept, or 0 if there are none.
+    pub sparse_length_ms: i64,
+    /// The recovery point of the oldest kept snapshot, or 0 if it is unknown.
+    pub oldest_point_ms: i64,
+    /// Number of kept snapshots.
+    pub snapshots: i32,
+    /// An estimate of the bytes that the bucket contains only for the history, or -1 if they are unknown.
+    pub bytes: i64,
 }
 
 /// A deleted topic that can be restored.
@@ -114,7 +132,7 @@ pub struct DeletedTopicReport {
     pub bytes: i64,
 }
 
-/// The progress or the outcome of the restore of a deleted topic.
+/// The progress or the outcome of the restore of a topic.
 #[derive(Clone, Debug, PartialEq, Eq, Wire)]
 pub struct TopicRestoreReport {
     /// The id of the new topic; nil if there is no restore to report.
@@ -131,12 +149,40 @@ pub struct TopicRestoreReport {
     pub problem: Text,
     /// Descriptions of at most ten ranges of offsets that were given up.
     pub losses: Vec<Text>,
-    /// When the original topic was deleted.
+    /// When the original topic was deleted, or 0 if it was not.
     pub deleted_ms: i64,
     /// The restored ends of the first 1,000 partitions, by index.
     pub ends: Vec<i64>,
     /// The time of the last upload of each of these partitions, or 0 if it has no objects.
     pub uploaded_ms: Vec<i64>,
+    /// The recovery point of the snapshot from which the records come, or 0 if they come from a deleted topic's last upload.
+    #[wire(versions = "2+", tag = 0, tagged = "2+", ignorable)]
+    pub recovery_point_ms: i64,
+    /// The offsets that groups had committed for the original topic.
+    #[wire(versions = "2+", tag = 1, tagged = "2+", ignorable)]
+    pub groups: RestoredGroupsReport,
+}
+
+/// The offsets of groups in a snapshot, for the topic of a restore.
+#[derive(Clone, Debug, PartialEq, Eq, Wire)]
+pub struct RestoredGroupsReport {
+    /// Whether the controller has finished its search for the offsets.
+    pub is_reported: bool,
+    /// Why the offsets are unknown or incomplete; otherwise empty.
+    pub problem: Text,
+    /// The recovery point of the snapshot that contains the offsets, or 0 if there is none.
+    pub recovery_point_ms: i64,
+    /// The groups that the account may describe.
+    pub groups: Vec<RestoredGroupReport>,
+}
+
+/// The committed offsets of one group for the topic of a restore.
+#[derive(Clone, Debug, PartialEq, Eq, Wire)]
+pub struct RestoredGroupReport {
+    /// The id of the group.
+    pub group: Text,
+    /// The offset for each partition, by index, or -1 if the group had none.
+    pub offsets: Vec<i64>,
 }
 
 /// The health of tiered storage, as one broker sees it.

@@ -11,10 +11,13 @@ use crate::text::Text;
 #[derive(Clone, Debug, PartialEq, Eq, Wire)]
 #[wire(versions = "0", flexible = "0+")]
 pub struct BackupStepRequest {
-    /// [`Self::FLUSH`], [`Self::DOWNLOADED`] or [`Self::LOWER_OFFSETS`].
+    /// One of the constants of this type, such as [`Self::FLUSH`].
     pub kind: i8,
     /// At most [`Self::MAX_PARTITIONS`] partitions.
     pub partitions: Vec<StepPartition>,
+    /// A random number that identifies the cut to which the step belongs; 0 for the steps that belong to none.
+    #[wire(tag = 0, tagged = "0+")]
+    pub cut_id: i64,
 }
 
 impl BackupStepRequest {
@@ -25,6 +28,19 @@ impl BackupStepRequest {
     /// Asks a group coordinator to lower its offsets to the restored ends, and each replica to fsync its log. The result is
     /// the leader's log end or the follower's high watermark, once that is fsynced.
     pub const LOWER_OFFSETS: i8 = 3;
+    /// Asks a leader to keep the records that a cut may need, until [`Self::RELEASE_RECORDS`]. The result is its log start.
+    pub const HOLD_RECORDS: i8 = 4;
+    /// Asks a transaction coordinator to let commits wait. The result is 0 once its earlier commits have all their markers.
+    pub const HOLD_COMMITS: i8 = 5;
+    /// Asks a leader for its log end, which is the result, and for [`BackupStepResponse::stable_offsets`].
+    pub const NOTE_ENDS: i8 = 6;
+    /// Ends the hold of [`Self::HOLD_COMMITS`]. The result is 0 if it has lasted until now, and otherwise [`Self::BROKEN`].
+    pub const RELEASE_COMMITS: i8 = 7;
+    /// Ends the hold of [`Self::HOLD_RECORDS`]. The result is 0 if compaction has kept all values that the cut needs, and
+    /// otherwise [`Self::BROKEN`].
+    pub const RELEASE_RECORDS: i8 = 8;
+    /// The result for a partition that makes the cut unusable. Repeating the step does not help.
+    pub const BROKEN: i64 = -2;
     /// Maximum number of partitions in a request, which then takes 250 KB.
     pub const MAX_PARTITIONS: usize = 10_000;
 }
@@ -52,4 +68,7 @@ pub struct BackupStepResponse {
     pub problem: Text,
     /// One result for each partition, in the order of the request. -1 means that the step has to be repeated.
     pub results: Vec<i64>,
+    /// For [`BackupStepRequest::NOTE_ENDS`], the last stable offset that belongs to each result.
+    #[wire(tag = 0, tagged = "0+")]
+    pub stable_offsets: Vec<i64>,
 }

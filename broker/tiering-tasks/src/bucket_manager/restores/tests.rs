@@ -43,6 +43,7 @@ impl Steps for Brokers {
             free_bytes: self.free_bytes.lock().map_or(-1, |bytes| bytes as i64),
             problem: "scripted".into(),
             results: vec![self.results.lock().get(&(broker, kind)).copied().unwrap_or(0); keys.len()],
+            stable_offsets: Vec::new(),
         })))
     }
 }
