@@ -5,10 +5,10 @@ use std::time::Duration;
 
 use odradek_coordinator::MemoryBudget;
 use odradek_metadata::BrokerSettings;
-use odradek_model::{Account, ProducerId};
+use odradek_model::{Account, LeaderEpoch, ProducerId};
 use odradek_replication::LeadershipCheck;
 use odradek_transactions::{
-    EndedTransaction, TopicPartitions, TransactionCoordinator, TransactionDescription, TransactionError,
+    EndedTransaction, HoldState, TopicPartitions, TransactionCoordinator, TransactionDescription, TransactionError,
     TransactionFilter, TransactionRequest, TransactionResponse, TransactionSettings, TransactionSummary,
 };
 use tokio::time::timeout;
@@ -83,6 +83,29 @@ impl TransactionCoordinators {
             |machine: &mut TransactionCoordinator| machine.markers_written(transaction, partitions, now, wall_ms);
         state.coordinator.change(now, wall_ms, report);
         self.carry_out(&hosted, &mut state);
+    }
+
+    /// Lets the commits of the coordinator with this journal wait for a backup's cut, unless they already do. The hold is
+    /// broken if the coordinator does not serve in this leader epoch.
+    pub fn hold_commits(self: &Arc<Self>, journal: i32, leader_epoch: LeaderEpoch, cut_id: i64) -> HoldState {
+        let Some(hosted) = self.coordinator_with(journal).filter(|hosted| hosted.leader_epoch() == leader_epoch) else {
+            return HoldState::Broken;
+        };
+        let mut state = self.lock(&hosted);
+        let (now, wall_ms) = (self.clock.monotonic(), self.clock.now_ms());
+        state.coordinator.change(now, wall_ms, |machine| machine.hold_commits(cut_id, now, wall_ms));
+        self.carry_out(&hosted, &mut state);
+        state.coordinator.machine().hold_state(cut_id)
+    }
+
+    /// Ends such a hold, and returns whether it has lasted until now. The caller has to rule out a successor of the coordinator.
+    pub fn release_commits(self: &Arc<Self>, journal: i32, cut_id: i64) -> bool {
+        let Some(hosted) = self.coordinator_with(journal) else { return false };
+        let mut state = self.lock(&hosted);
+        let (now, wall_ms) = (self.clock.monotonic(), self.clock.now_ms());
+        state.coordinator.change(now, wall_ms, |machine| machine.release_commits(cut_id, now, wall_ms));
+        self.carry_out(&hosted, &mut state);
+        state.coordinator.machine().has_hold_lasted(cut_id)
     }
 
     /// Describes a transactional id.

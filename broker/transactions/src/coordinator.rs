@@ -13,6 +13,7 @@
 mod describing;
 mod ending;
 mod expiry;
+mod holding;
 mod init;
 mod journalling;
 mod limits;
@@ -24,6 +25,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 pub use describing::{IdPattern, InvalidIdPattern, TransactionDescription, TransactionFilter, TransactionSummary};
+use holding::Hold;
+pub use holding::HoldState;
 use journalling::{Completion, InFlightAppend};
 use limits::Limits;
 use odradek_coordinator::{
@@ -32,7 +35,7 @@ use odradek_coordinator::{
 use odradek_model::{Account, MonotonicTime, ProducerId, ProducerIdAndEpoch, TRANSACTIONS_TOPIC, Timestamp};
 
 use crate::messages::{SendMarkers, TransactionEffect, TransactionRequest, TransactionResponse};
-use crate::metadata::{FENCING_EPOCH, TopicPartitions, TransactionMetadata};
+use crate::metadata::{FENCING_EPOCH, TopicPartitions, TransactionMetadata, TransactionState};
 use crate::planted::PlantedBug;
 use crate::records::MAX_ID_BYTES;
 use crate::{RecordError, TransactionError, TransactionSettings};
@@ -59,6 +62,8 @@ enum Timer {
     Refuse(Arc<str>, RequestToken),
     /// Measure the memory of the state.
     Measurement,
+    /// End the hold of a backup, although it was not released.
+    BreakHold,
 }
 
 /// A request that has no response yet.
@@ -104,6 +109,9 @@ pub struct TransactionCoordinator {
     open_since: BTreeMap<Arc<str>, MonotonicTime>,
     /// The partitions without a marker of each transaction whose `PREPARE_*` is committed.
     unmarked: BTreeMap<Arc<str>, Unmarked>,
+    /// The ids whose commit is in flight or lacks markers, each with the time since which it does.
+    committing: BTreeMap<Arc<str>, MonotonicTime>,
+    hold: Option<Hold>,
     /// The ids whose producer has tried to add partitions to its next transaction, which has no record yet.
     begun: BTreeSet<Arc<str>>,
     /// Requests that wait until a change of their id is complete. Bounded by the in-flight requests of the caller's
@@ -136,6 +144,8 @@ impl CoordinatorMachine for TransactionCoordinator {
             transactions: BTreeMap::new(),
             open_since: BTreeMap::new(),
             unmarked: BTreeMap::new(),
+            committing: BTreeMap::new(),
+            hold: None,
             begun: BTreeSet::new(),
             waiting: BTreeMap::new(),
             timers: Timers::default(),
@@ -221,6 +231,7 @@ impl CoordinatorMachine for TransactionCoordinator {
                 Timer::Resume(id) => self.resume(&id),
                 Timer::Refuse(id, token) => self.refuse(&id, token),
                 Timer::Measurement => self.measure_memory(),
+                Timer::BreakHold => self.break_hold(),
             }
         }
         self.take_effects()
@@ -235,7 +246,8 @@ impl CoordinatorMachine for TransactionCoordinator {
                 Completion::Repeat(waiting) => self.reply(waiting.token, waiting.request.error_response(error)),
             }
         }
-        for waiting in std::mem::take(&mut self.waiting).into_values().flatten() {
+        let held = self.hold.take().into_iter().flat_map(|hold| hold.commits);
+        for waiting in std::mem::take(&mut self.waiting).into_values().flatten().chain(held) {
             self.reply(waiting.token, waiting.request.error_response(error));
         }
         self.phase = Phase::Unloaded;
@@ -243,6 +255,7 @@ impl CoordinatorMachine for TransactionCoordinator {
         self.transactions.clear();
         self.open_since.clear();
         self.unmarked.clear();
+        self.committing.clear();
         self.begun.clear();
         self.memory.set_measured(MemoryUsage::default());
         self.take_effects()
@@ -283,6 +296,11 @@ impl TransactionCoordinator {
             TransactionRequest::VerifyPartitions(request) => self.verify_partitions(request),
             TransactionRequest::EndTransaction(request) => self.end_transaction(request),
         };
+        if self.is_holding()
+            && matches!(&decision, Ok(Decision::Change(changed, _)) if changed.state == TransactionState::PrepareCommit)
+        {
+            return self.hold_commit(waiting);
+        }
         let WaitingRequest { token, request, account, .. } = &waiting;
         let id = Arc::clone(request.transactional_id());
         match decision.and_then(|decision| self.reserve_memory(account, &id, decision)) {

@@ -40,7 +40,8 @@ mod shared_responses;
 mod verification_sender;
 
 pub use coordinator::{
-    IdPattern, InvalidIdPattern, TransactionCoordinator, TransactionDescription, TransactionFilter, TransactionSummary,
+    HoldState, IdPattern, InvalidIdPattern, TransactionCoordinator, TransactionDescription, TransactionFilter,
+    TransactionSummary,
 };
 pub use error::TransactionError;
 pub use marker_sender::{

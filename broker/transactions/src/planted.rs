@@ -25,6 +25,8 @@ pub enum PlantedBug {
     AbortAfterRefusedAddFails,
     /// The response to a broker's markers or verifications waits for all partitions, however long one of them takes.
     ResponseAwaitsStuckPartition,
+    /// The hold for a backup's cut does not wait until the earlier commits have all their markers.
+    HoldIgnoresMissingMarkers,
 }
 
 /// The planted bug that is switched on, if any.

@@ -96,6 +96,9 @@ impl TransactionCoordinator {
         let mut records = Vec::with_capacity(changes.len());
         for (id, metadata) in changes {
             records.push(JournalRecord { key: encode_key(&id), value: metadata.as_ref().map(encode_value) });
+            if metadata.as_ref().is_some_and(|metadata| metadata.state == TransactionState::PrepareCommit) {
+                self.committing.entry(Arc::clone(&id)).or_insert(self.now);
+            }
             let value = self.transactions.entry(Arc::clone(&id)).or_default();
             assert!(!value.is_changing(), "a transactional id has one change in flight");
             value.write(token, metadata);
@@ -146,6 +149,9 @@ impl TransactionCoordinator {
     /// What the state of a transactional id requires after an append.
     fn continue_after_append(&mut self, id: &Arc<str>, is_committed: bool) {
         let state = self.committed(id).map(|metadata| metadata.state);
+        if state != Some(TransactionState::PrepareCommit) {
+            self.committing.remove(id);
+        }
         // These two states are written for the transaction before the one that has begun.
         if is_committed && !matches!(state, Some(TransactionState::PrepareCommit | TransactionState::CompleteCommit)) {
             self.begun.remove(id);

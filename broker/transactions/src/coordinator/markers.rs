@@ -67,17 +67,20 @@ impl TransactionCoordinator {
         if metadata.partitions.is_empty() {
             return self.append_complete(id);
         }
-        let partitions = metadata.partitions.clone();
+        let (partitions, is_commit) = (metadata.partitions.clone(), metadata.state == TransactionState::PrepareCommit);
         let action = SendMarkers {
             transaction: EndedTransaction {
                 transactional_id: Arc::clone(id),
                 producer: metadata.producer,
                 ended_ms: metadata.updated_ms,
             },
-            is_commit: metadata.state == TransactionState::PrepareCommit,
+            is_commit,
             version: metadata.version,
             partitions: partitions.clone(),
         };
+        if is_commit {
+            self.committing.entry(Arc::clone(id)).or_insert(self.now);
+        }
         self.unmarked.insert(Arc::clone(id), Unmarked { partitions, since: self.now });
         self.effects.push(TransactionEffect::Act(action));
     }
@@ -85,6 +88,7 @@ impl TransactionCoordinator {
     /// Appends `COMPLETE_*`, since no marker is missing.
     pub(super) fn append_complete(&mut self, id: &Arc<str>) {
         let metadata = self.committed(id).expect("PREPARE_* is committed").completed(self.wall_ms);
+        self.committing.remove(id);
         self.append(vec![(Arc::clone(id), Some(metadata))], Completion::Nothing);
     }
 

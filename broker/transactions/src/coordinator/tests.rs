@@ -51,6 +51,7 @@ scenarios! {
     expiring
     loading
     describing
+    holding
 }
 
 /// A broker may have millions of ids that are not in use.

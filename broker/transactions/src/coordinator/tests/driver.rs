@@ -90,6 +90,18 @@ impl Driver {
         self.take(effects);
     }
 
+    pub(super) fn hold_commits(&mut self, cut_id: i64) {
+        let (now, wall_ms) = self.time();
+        let effects = self.coordinator.hold_commits(cut_id, now, wall_ms);
+        self.take(effects);
+    }
+
+    pub(super) fn release_commits(&mut self, cut_id: i64) {
+        let (now, wall_ms) = self.time();
+        let effects = self.coordinator.release_commits(cut_id, now, wall_ms);
+        self.take(effects);
+    }
+
     /// Lets time pass, and handles the timers at their deadlines.
     pub(super) fn pass_until(&mut self, time: i64) {
         while let Some(deadline) = self.coordinator.next_deadline().filter(|deadline| deadline.0 <= time) {

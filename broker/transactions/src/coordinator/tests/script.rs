@@ -116,6 +116,16 @@ impl Script {
                 let partitions = words.get(2).map_or(sent.partitions, |text| partitions(text));
                 self.driver.markers_written(&sent.transaction, &partitions);
             }
+            "hold" => {
+                let cut_id = first.parse().expect("the id of a cut");
+                self.driver.hold_commits(cut_id);
+                writeln!(self.out, "  {:?}", self.driver.coordinator.hold_state(cut_id)).expect("text");
+            }
+            "release" => {
+                let cut_id = first.parse().expect("the id of a cut");
+                self.driver.release_commits(cut_id);
+                writeln!(self.out, "  lasted={}", self.driver.coordinator.has_hold_lasted(cut_id)).expect("text");
+            }
             "list" => self.list(words),
             "describe" => match self.driver.coordinator.describe(&id) {
                 Ok(found) => {
