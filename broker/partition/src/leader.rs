@@ -43,6 +43,8 @@ pub(crate) struct Leader {
     pub(crate) attempts: u32,
     /// Whether compaction keeps tombstones and markers, because a new backup is being read from the log.
     pub(crate) holds_removals: bool,
+    /// The offset below which compaction stays, because a backup's cut ends there.
+    pub(crate) compaction_limit: Option<Offset>,
 }
 
 impl Leader {
@@ -56,6 +58,7 @@ impl Leader {
             pending: None,
             attempts: 0,
             holds_removals: false,
+            compaction_limit: None,
         };
         leader.update(leadership, now);
         leader

@@ -24,6 +24,8 @@ pub struct MaintenanceJob {
     tiered_log_start: Option<Offset>,
     /// See [`Partition::local_deletion_limit`].
     local_deletion_limit: Offset,
+    /// See [`Partition::limit_compaction`].
+    compaction_limit: Option<Offset>,
     /// [`Partition::backfill_start`], once the checkpoints allow it.
     #[cfg(not(test))]
     backfill_start: Option<Offset>,
@@ -155,6 +157,7 @@ impl MaintenanceJob {
         if self.planted.has(PlantedBug::UncommittedRecordsCompacted) {
             committed = self.log.log_end_offset();
         }
+        let committed = self.compaction_limit.map_or(committed, |limit| committed.min(limit));
         if self.planted.has(PlantedBug::UnflushedRecordsCompacted) {
             return committed;
         }
@@ -267,6 +270,7 @@ impl Partition {
             high_watermark: self.high_watermark,
             tiered_log_start: self.tiered().map(|_| self.log_start_offset()),
             local_deletion_limit: self.local_deletion_limit(),
+            compaction_limit: self.compaction_limit(),
             #[cfg(not(test))]
             backfill_start: self.backfill_start().filter(|_| self.has_checkpointed_local_start()),
             #[cfg(not(test))]
@@ -288,6 +292,21 @@ impl Partition {
     /// Whether the hold of [`Self::hold_removals_for_backup`] is in force.
     pub fn holds_removals_for_backup(&self) -> bool {
         self.leader_state().is_some_and(|leader| leader.holds_removals)
+    }
+
+    /// Keeps the passes that start from now on below `limit`, so that no record which a backup's cut lacks removes one that it
+    /// contains. Does nothing unless the replica leads in `leader_epoch`. The limit ends with that leadership.
+    pub fn limit_compaction(&mut self, leader_epoch: LeaderEpoch, limit: Option<Offset>) {
+        if let Role::Leader(leader) = &mut self.role
+            && leader.leadership.leader_epoch == leader_epoch
+        {
+            leader.compaction_limit = limit;
+        }
+    }
+
+    /// The limit of [`Self::limit_compaction`] that is in force.
+    pub fn compaction_limit(&self) -> Option<Offset> {
+        self.leader_state()?.compaction_limit
     }
 
     /// See [`odradek_log::LogReader::compacted_end`]. `None` if compaction has removed nothing from the log, neither here nor

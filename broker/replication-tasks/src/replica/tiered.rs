@@ -113,6 +113,19 @@ impl Replica {
         }
     }
 
+    /// See [`odradek_partition::Partition::limit_compaction`]. Does no I/O.
+    pub fn limit_compaction(&self, leader_epoch: LeaderEpoch, limit: Option<Offset>) {
+        let mut partition = self.lock();
+        if partition.compaction_limit() != limit {
+            partition.limit_compaction(leader_epoch, limit);
+        }
+    }
+
+    /// See [`LogReader::compacted_end`].
+    pub fn compacted_end(&self) -> Offset {
+        self.reader.compacted_end()
+    }
+
     /// Deletes the local records below `offset`, as far as they are
     /// [known to be uploaded or deleted](odradek_partition::Partition::local_deletion_limit). Appends go on during the fsyncs.
     /// Blocks.
