@@ -88,7 +88,7 @@ pub(crate) async fn run(arguments: Arguments) -> Result<ExitCode> {
     store.validate().map_err(|error| UsageError(error.to_string()))?;
     let backups = open_backups(&store)?;
     let choice =
-        RestoreChoice { cluster_id: source.cluster_id.clone(), snapshot: source.snapshot, accepts_loss: false };
+        RestoreChoice { cluster_id: source.cluster_id.clone(), snapshot: source.snapshot, ..RestoreChoice::default() };
     match Box::pin(execute(&backups, choice, &arguments)).await.with_context(|| store.url.to_string()) {
         Err(error) if matches!(error.downcast_ref(), Some(BackupError::Unreadable(_))) => {
             output::note(&format!("odradek: {}", next_steps::message(&error)));

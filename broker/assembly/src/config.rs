@@ -314,7 +314,12 @@ impl FileRestoreFrom {
     fn parse(self) -> Result<RestoreFrom, ConfigError> {
         let cluster_id = self.cluster_id.as_deref().map(ClusterId::new).transpose();
         let cluster_id = cluster_id.map_err(|error| invalid("restoreFrom.clusterId", error.to_string()))?;
-        let choice = RestoreChoice { cluster_id, snapshot: self.snapshot, accepts_loss: self.accept_loss };
+        let choice = RestoreChoice {
+            cluster_id,
+            snapshot: self.snapshot,
+            accepts_loss: self.accept_loss,
+            ..RestoreChoice::default()
+        };
         Ok(RestoreFrom { store: TieredStorage::Configured(self.store), choice, brokers: self.brokers })
     }
 }
@@ -605,7 +610,12 @@ config:
         let parse = |fields: &str| Config::parse(&with_restore(fields)).unwrap().restore_from.unwrap();
         assert_eq!(parse("brokers: 1").choice, RestoreChoice::default());
         let restore = parse("brokers: 3, clusterId: abc, snapshot: 12, acceptLoss: true");
-        let choice = RestoreChoice { cluster_id: ClusterId::new("abc").ok(), snapshot: Some(12), accepts_loss: true };
+        let choice = RestoreChoice {
+            cluster_id: ClusterId::new("abc").ok(),
+            snapshot: Some(12),
+            accepts_loss: true,
+            ..RestoreChoice::default()
+        };
         assert_eq!((restore.brokers, restore.choice), (3, choice));
     }
 

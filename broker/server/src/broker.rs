@@ -43,7 +43,7 @@ use crate::planted::PlantedBug;
 use crate::producer_limit::ProducerLimit;
 use crate::queues::{Queues, QueuesParts};
 use crate::request_limits::RequestLimits;
-use crate::restore::OffsetLowering;
+use crate::restore::{CommitHolding, OffsetLowering};
 use crate::schema_validation::SchemaValidation;
 use crate::tiered_reader::TieredReader;
 use crate::topic_creation::TopicCreator;
@@ -321,6 +321,7 @@ impl Broker {
         self.replica_manager.spawn_tasks(Arc::clone(&self.cluster) as _, tasks, stopping);
         if let Some(tiering) = &self.tiering {
             tiering.set_offset_lowering(Arc::new(OffsetLowering(Arc::clone(&self.groups.coordinators))));
+            tiering.set_commit_holding(Arc::new(CommitHolding(Arc::clone(&self.transactions.coordinators))));
             tiering.spawn_tasks(tasks, stopping);
         }
         let broker = Arc::clone(self);

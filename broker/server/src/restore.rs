@@ -1,13 +1,14 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The server's part in the restore of a cluster from a backup, which `odradek-tiering-tasks` runs.
+//! The server's part in the cuts of a backup and in the restore of a cluster, which `odradek-tiering-tasks` runs.
 use std::pin::Pin;
 use std::sync::Arc;
 
-use odradek_coordinator_tasks::GroupCoordinators;
+use odradek_coordinator_tasks::{GroupCoordinators, TransactionCoordinators};
 use odradek_metadata::Image;
-use odradek_model::OFFSETS_TOPIC;
+use odradek_model::{LeaderEpoch, OFFSETS_TOPIC};
 use odradek_replication_tasks::MetadataCache;
-use odradek_tiering_tasks::LowerOffsets;
+use odradek_tiering_tasks::{HoldCommits, LowerOffsets};
+use odradek_transactions::HoldState;
 
 /// Whether neither this image nor any later one shows a running restore. A restore begins in the batch that stores the
 /// cluster id, so an image without that id proves nothing.
@@ -31,5 +32,23 @@ impl LowerOffsets for OffsetLowering {
             let lowered = self.0.lower_restored_offsets(journal).await;
             lowered.map_err(|error| format!("cannot lower the offsets in {OFFSETS_TOPIC}-{journal} yet: {error}"))
         })
+    }
+}
+
+/// Lets a cut hold the commits of the transactions that this broker coordinates.
+#[derive(Debug)]
+pub(crate) struct CommitHolding(pub(crate) Arc<TransactionCoordinators>);
+
+impl HoldCommits for CommitHolding {
+    fn hold(&self, journal: i32, leader_epoch: LeaderEpoch, cut_id: i64) -> Option<bool> {
+        match self.0.hold_commits(journal, leader_epoch, cut_id) {
+            HoldState::Draining => Some(false),
+            HoldState::Drained => Some(true),
+            HoldState::Broken => None,
+        }
+    }
+
+    fn release(&self, journal: i32, cut_id: i64) -> bool {
+        self.0.release_commits(journal, cut_id)
     }
 }

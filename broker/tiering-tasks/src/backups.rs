@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 //! Finds, describes and verifies the backups in a store, without a broker. The module `download` restores a replica from one.
 //!
-//! A backup is one snapshot of a cluster's metadata, together with the objects that its committed heads lead to. The module
+//! A backup is the cut in one snapshot of a cluster's metadata, together with the objects that its heads lead to. The module
 //! `snapshots` chooses and reads the snapshot, and `walk` checks the objects. A restore uses the same two modules, so
 //! [`Backups::verify`] finds any damage that would stop it.
 pub(crate) mod download;
@@ -15,9 +15,10 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use odradek_metadata::{BrokerSettings, Image, TopicImage};
-use odradek_model::{BrokerId, ClusterId, Offset, TRANSACTIONS_TOPIC, Timestamp};
+use odradek_model::{BrokerId, ClusterId, Offset, TRANSACTIONS_TOPIC, Timestamp, TopicIdPartition};
 use odradek_objects::{ObjectStore, StoreUrl};
 use odradek_platform::clock::Clock;
+pub use odradek_tiering::bucket_manager::SnapshotKind;
 use odradek_tiering::bucket_manager::max_snapshot_bytes;
 
 use self::parallel::in_parallel;
@@ -29,7 +30,7 @@ use crate::bucket::{Bucket, RemoteError};
 pub(crate) const MAX_PREFIXES: usize = 1000;
 /// An error names no more clusters than a person will read.
 const MAX_NAMED_CLUSTERS: usize = 10;
-/// A cluster usually keeps the snapshots of one or two hours, which are about 25.
+/// The snapshots of eight hours, with the default interval.
 pub(crate) const MAX_DESCRIBED_SNAPSHOTS: usize = 100;
 /// How often a verification continues with a newer snapshot. Each time it reads all objects again.
 const MAX_RESTARTS: usize = 3;
@@ -41,8 +42,13 @@ const VERIFY_MEMORY_BYTES: usize = 128 << 20;
 pub struct RestoreChoice {
     /// The cluster that has written the backup. It may be omitted if the store contains only one.
     pub cluster_id: Option<ClusterId>,
-    /// The number of the snapshot. The default is the newest one.
+    /// The number of the snapshot. The default is the newest one that has a cut.
     pub snapshot: Option<u64>,
+    /// Selects the newest cut whose recovery point is not after this time. It is ignored if there is a `snapshot`.
+    pub at_ms: Option<Timestamp>,
+    /// Whether the restore takes the snapshot's newest data instead of its cut, although transactions may then be incomplete.
+    /// It is ignored if there is an `at_ms`.
+    pub takes_newest: bool,
     /// Whether a restore continues without the records of missing and damaged objects.
     pub accepts_loss: bool,
 }
@@ -112,6 +118,8 @@ pub struct SnapshotInfo {
     pub created_ms: Timestamp,
     /// The protected topics contain all records that were acknowledged before this time.
     pub recovery_point_ms: Option<Timestamp>,
+    /// Whether the snapshot has a cut. A chosen snapshot counts as one without a cut if the choice takes its newest data.
+    pub kind: SnapshotKind,
     /// Whether the cluster had a bucket conflict. Its metadata may then be older than the metadata in
     /// earlier snapshots.
     pub has_conflict: bool,
@@ -133,20 +141,23 @@ pub struct TopicBackup {
 }
 
 impl TopicBackup {
-    fn all_in(image: &Image) -> Vec<Self> {
-        let topics = image.topics().filter(|topic| topic.name.as_str() != TRANSACTIONS_TOPIC);
-        topics.map(|topic| Self::new(topic)).collect()
+    fn all_in(snapshot: &Snapshot) -> Vec<Self> {
+        let topics = snapshot.image.topics().filter(|topic| topic.name.as_str() != TRANSACTIONS_TOPIC);
+        topics.map(|topic| Self::new(snapshot, topic)).collect()
     }
 
-    fn new(topic: &TopicImage) -> Self {
+    fn new(snapshot: &Snapshot, topic: &TopicImage) -> Self {
         let kind = match topic.bucket_state(0).filter(|_| topic.is_protected()) {
             Some(state) if state.phase.is_backup() => "backup",
             Some(_) => "tiered",
             None => "unprotected",
         };
         let bytes = topic.bucket_states().map(|(_, state)| state.remote_bytes()).fold(0, u64::saturating_add);
-        let offsets = (0..topic.partitions.len() as i32)
-            .map(|partition| topic.bucket_state(partition).map_or(0..0, |state| state.log_start.0..state.tiered_end()));
+        let offsets = (0..topic.partitions.len() as i32).map(|partition| {
+            let cut = snapshot.ends.get(&TopicIdPartition { topic: topic.id, partition });
+            let state = topic.bucket_state(partition);
+            state.map_or(0..0, |state| state.log_start.0..cut.map_or(state.tiered_end(), |cut| cut.end))
+        });
         Self { name: topic.name.to_string(), kind, bytes, offsets: offsets.collect() }
     }
 }
@@ -254,7 +265,8 @@ impl Backups {
         choice: &RestoreChoice,
     ) -> Result<(ClusterId, SnapshotInfo, Vec<TopicBackup>), BackupError> {
         let Backup { cluster, snapshot, .. } = Box::pin(self.open(choice)).await?;
-        Ok((cluster, snapshot.info, TopicBackup::all_in(&snapshot.image)))
+        let topics = TopicBackup::all_in(&snapshot);
+        Ok((cluster, snapshot.info, topics))
     }
 
     /// Reads and checks every byte that a restore needs. `progress` receives the checked and the total bytes of records.
@@ -270,11 +282,11 @@ impl Backups {
         let mut backup = Box::pin(self.open(choice)).await?;
         for _ in 0..=MAX_RESTARTS {
             backup.snapshot.records().await?;
-            let chains = PartitionChain::all_in(&backup.snapshot.image);
+            let chains = PartitionChain::all_in(&backup.snapshot);
             let outcome = Walk::new(&backup.bucket, None, &chains, VERIFY_MEMORY_BYTES, progress).run().await?;
             let Some(newer) = Box::pin(self.superseding_snapshot(choice, &backup, &outcome)).await? else {
                 let WalkOutcome { objects, bytes, given_up, loss_count, losses, .. } = outcome;
-                let topics = TopicBackup::all_in(&backup.snapshot.image);
+                let topics = TopicBackup::all_in(&backup.snapshot);
                 let (snapshot, cluster) = (backup.snapshot.info, backup.cluster);
                 return Ok(Verified { snapshot, cluster, topics, objects, bytes, given_up, loss_count, losses });
             };
@@ -294,12 +306,12 @@ impl Backups {
             None => self.only_cluster().await?,
         };
         let reader = self.reader(&cluster);
-        let snapshot = reader.choose(choice.snapshot).await?;
+        let snapshot = reader.choose(choice).await?;
         Ok(Backup { cluster, bucket: reader.bucket, snapshot })
     }
 
     /// Returns the newest snapshot if it no longer needs an object that the walk has missed. The source cluster is then still
-    /// running, and has deleted that object on purpose. A snapshot that a person has specified is never replaced.
+    /// running, and has deleted that object on purpose. A snapshot or a time that a person has specified is never replaced.
     pub(crate) async fn superseding_snapshot(
         &self,
         choice: &RestoreChoice,
@@ -310,8 +322,8 @@ impl Backups {
             return Ok(None);
         }
         let (reader, number) = (self.reader(&backup.cluster), backup.snapshot.info.number);
-        if choice.snapshot.is_none() {
-            let newest = reader.choose(None).await?;
+        if choice.snapshot.is_none() && choice.at_ms.is_none() {
+            let newest = reader.choose(choice).await?;
             if newest.info.number > number {
                 let is_outdated = Box::pin(outcome.has_missed_unneeded_object(&reader.bucket, &newest.image)).await?;
                 return Ok(is_outdated.then_some(newest));

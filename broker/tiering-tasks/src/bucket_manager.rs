@@ -6,10 +6,11 @@
 //! All work and all evidence are dropped then, so the next term waits for the whole `remote.log.delete.delay.ms` again.
 //!
 //! Two loops run during a term, so that neither delays the other. One uploads the `snapshots`. The other runs rounds of
-//! `deletions` or, during a conflict, waits until a person approves the `adoption` of the bucket. With backups, a `flush`
-//! precedes each snapshot. The `restores` of topics run beside the deletions, but nothing runs beside the restore of
+//! `deletions` or, during a conflict, waits until a person approves the `adoption` of the bucket. With backups, one of
+//! the `cuts` precedes each snapshot, or else a `flush`. The `restores` of topics run beside the deletions, but nothing runs beside the restore of
 //! the cluster.
 mod adoption;
+mod cuts;
 mod deletions;
 mod flush;
 mod orphans;
@@ -18,12 +19,13 @@ mod requests;
 mod restores;
 mod snapshots;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use odradek_metadata::{BrokerSettings, BucketConflict};
+use odradek_metadata::{BrokerSettings, BucketConflict, Image};
 use odradek_model::{
-    ADOPT_STALL_ID, BACKUP_ENABLE, BrokerId, ControllerEpoch, MonotonicTime, Planted, RESUME_STALL_ID, Timestamp,
+    ADOPT_STALL_ID, BACKUP_ENABLE, BrokerId, ControllerEpoch, MonotonicTime, Planted, RESUME_STALL_ID,
+    TRANSACTIONS_TOPIC, Timestamp, TopicId, TopicName,
 };
 use odradek_peers::controller::{ControllerError, ControllerHandle};
 use odradek_platform::clock::{Clock, Random};
@@ -75,10 +77,21 @@ pub struct BackupStatus {
     pub recovery_point_ms: Option<Timestamp>,
     /// The age of the recovery point. While that is unknown, the age counts from the last known one, even of an earlier controller.
     pub age_ms: i64,
-    /// A partition that holds the recovery point back, and the reason.
+    /// What holds the recovery point back, such as a partition, and the reason.
     pub lagging: Option<String>,
     /// The progress of the running restore.
     pub restore: RestoreProgress,
+    /// The topics that the latest cut in the bucket contains completely. `None` if that is unknown, or without backups.
+    covered: Option<Arc<BTreeSet<TopicId>>>,
+}
+
+impl BackupStatus {
+    /// The topics whose records a restore would not bring back, in the order of their names.
+    pub fn unprotected_topics<'a>(&'a self, image: &'a Image) -> impl Iterator<Item = &'a TopicName> {
+        let is_covered = |id| self.covered.as_ref().is_none_or(|covered| covered.contains(&id));
+        let unprotected = image.topics().filter(move |topic| !topic.is_protected() || !is_covered(topic.id));
+        unprotected.map(|topic| &topic.name).filter(|name| name.as_str() != TRANSACTIONS_TOPIC)
+    }
 }
 
 /// The state of the bucket manager, for metrics and people. It is the default while the bucket manager is not active.
@@ -134,14 +147,29 @@ struct Progress {
     /// The last known recovery point, or the term's start; `None` between terms.
     age_from_ms: Option<Timestamp>,
     lagging: Option<String>,
+    covered: Option<Arc<BTreeSet<TopicId>>>,
+    /// How often the backups of some or all partitions had to start over, because the store had lost objects.
+    lost_backups: u64,
     restore: RestoreProgress,
 }
 
 impl Progress {
+    /// Withdraws the recovery point and all cuts. `None` stands for the backups of all topics.
+    fn note_lost_backup(&mut self, image: &Image, topic: Option<TopicId>) {
+        let known = self.covered.take().map_or_else(|| protected_topics(image), Arc::unwrap_or_clone);
+        let kept = known.into_iter().filter(|id| topic.is_some_and(|lost| lost != *id));
+        (self.covered, self.lost_backups) = (Some(Arc::new(kept.collect())), self.lost_backups + 1);
+        self.set_recovery_point(None);
+    }
+
     fn set_recovery_point(&mut self, point_ms: Option<Timestamp>) {
         self.recovery_point_ms = point_ms;
         self.age_from_ms = point_ms.or(self.age_from_ms);
     }
+}
+
+fn protected_topics(image: &Image) -> BTreeSet<TopicId> {
+    image.topics().filter(|topic| topic.is_protected()).map(|topic| topic.id).collect()
 }
 
 /// Why a piece of work has to be repeated.
@@ -204,6 +232,7 @@ impl BucketManager {
             age_ms: progress.age_from_ms.map_or(0, |from_ms| self.parts.clock.now_ms().saturating_sub(from_ms).max(0)),
             lagging: progress.lagging.clone(),
             restore: progress.restore.clone(),
+            covered: progress.covered.clone(),
         })
     }
 

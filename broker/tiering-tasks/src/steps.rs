@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Sends and answers the private request BackupStep, with which the bucket manager drives a flush or a restore on
+//! Sends and answers the private request BackupStep, with which the bucket manager drives a cut, a flush or a restore on
 //! all brokers.
 use std::fmt::Debug;
 use std::pin::Pin;
@@ -10,18 +10,22 @@ use odradek_log::LeaderEpochs;
 use odradek_model::{BrokerEpoch, BrokerId, BucketState, LeaderEpoch, LocalStart, Offset, TopicId, TopicIdPartition};
 use odradek_peers::PeerLane;
 use odradek_platform::threads::on_blocking_thread;
-use odradek_replication_tasks::Replica;
+use odradek_replication_tasks::{Replica, TieredFacts};
 use odradek_tiering::upload::backup_diverges;
 use odradek_wire::private::{BackupStepRequest, BackupStepResponse, StepPartition};
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 
 use crate::backups::download::Downloads;
 use crate::context::Context;
+use crate::holds::Holds;
 
 /// How long a broker may take for one request.
 const STEP_TIMEOUT: Duration = Duration::from_secs(10);
 /// Shorter than [`STEP_TIMEOUT`], so that the bucket manager learns which partitions are done.
 const LOWERING_TIMEOUT: Duration = Duration::from_secs(8);
+/// How often a broker looks for the last markers of earlier commits before it answers. Markers take a few milliseconds.
+const DRAIN_CHECKS: usize = 100;
+const DRAIN_PAUSE: Duration = Duration::from_millis(1);
 /// The result for a partition about which the bucket manager has to ask again.
 const NOT_YET: i64 = -1;
 
@@ -32,15 +36,34 @@ pub trait LowerOffsets: Debug + Send + Sync {
     fn lower(&self, journal: i32) -> Pin<Box<dyn Future<Output = Result<(), String>> + Send + '_>>;
 }
 
+/// The part of a cut that the transaction coordinators carry out. Each journal is a partition of `__transaction_state`.
+pub trait HoldCommits: Debug + Send + Sync {
+    /// Lets the commits of a coordinator wait, unless they already do for this cut. Returns whether all earlier commits have their
+    /// markers, or `None` if the hold is impossible or has ended.
+    fn hold(&self, journal: i32, leader_epoch: LeaderEpoch, cut_id: i64) -> Option<bool>;
+
+    /// Ends the hold, and returns whether it has lasted until now. The call may be repeated.
+    fn release(&self, journal: i32, cut_id: i64) -> bool;
+}
+
+/// A broker's response to a step, or the reason why there is none.
+pub(crate) type StepFuture<'a> = Pin<Box<dyn Future<Output = Result<BackupStepResponse, String>> + Send + 'a>>;
+
 /// The bucket manager's way to the brokers.
 pub(crate) trait Steps: Debug + Send + Sync {
     /// Asks a broker about any number of partitions. The response contains one result for each, all from the same broker epoch.
-    fn ask<'a>(
+    fn ask_about_cut<'a>(
         &'a self,
         broker: BrokerId,
         kind: i8,
+        cut_id: i64,
         keys: &'a [(TopicIdPartition, LeaderEpoch)],
-    ) -> Pin<Box<dyn Future<Output = Result<BackupStepResponse, String>> + Send + 'a>>;
+    ) -> StepFuture<'a>;
+
+    /// The same for a step that belongs to no cut.
+    fn ask<'a>(&'a self, broker: BrokerId, kind: i8, keys: &'a [(TopicIdPartition, LeaderEpoch)]) -> StepFuture<'a> {
+        self.ask_about_cut(broker, kind, 0, keys)
+    }
 }
 
 /// Answers for this broker, and calls the others.
@@ -49,13 +72,17 @@ pub(crate) struct BrokerSteps {
     context: Arc<Context>,
     pub(crate) downloads: Arc<Downloads>,
     pub(crate) lowering: OnceLock<Arc<dyn LowerOffsets>>,
+    pub(crate) commits: OnceLock<Arc<dyn HoldCommits>>,
+    pub(crate) holds: Arc<Holds>,
     /// Identifies this process in the broker's registration, once it serves.
     incarnation: OnceLock<u128>,
 }
 
 impl BrokerSteps {
     pub(crate) fn new(context: Arc<Context>) -> Self {
-        Self { context, downloads: Arc::default(), lowering: OnceLock::new(), incarnation: OnceLock::new() }
+        let holds = Arc::new(Holds::new(Arc::clone(&context.replicas)));
+        let (lowering, commits, incarnation) = (OnceLock::new(), OnceLock::new(), OnceLock::new());
+        Self { context, downloads: Arc::default(), lowering, commits, holds, incarnation }
     }
 
     /// Begins to answer. The metadata must contain the registration of this process by now.
@@ -74,21 +101,36 @@ impl BrokerSteps {
     }
 
     pub(crate) async fn answer(&self, request: BackupStepRequest) -> BackupStepResponse {
-        let BackupStepRequest { kind, mut partitions, .. } = request;
+        let BackupStepRequest { kind, mut partitions, cut_id } = request;
         partitions.truncate(BackupStepRequest::MAX_PARTITIONS);
         let mut results = vec![NOT_YET; partitions.len()];
         let Some(broker_epoch) = self.own_epoch() else {
             return BackupStepResponse { broker_epoch: -1, free_bytes: -1, results, ..BackupStepResponse::default() };
         };
+        if cut_id != 0 {
+            return BackupStepResponse {
+                broker_epoch,
+                free_bytes: -1,
+                ..self.answer_about_cut(kind, cut_id, partitions).await
+            };
+        }
         let problem = match kind {
             BackupStepRequest::FLUSH => {
-                results = self.for_each(partitions, request_flush).await;
+                results = self
+                    .for_each(partitions, |context, key, epoch| request_flush(context, key, epoch).unwrap_or(NOT_YET))
+                    .await;
                 self.context.round_requested.notify_one();
                 None
             }
             BackupStepRequest::DOWNLOADED => {
                 results = self
-                    .for_each(partitions, |context, key, _| context.replicas.replica(key)?.is_downloaded().then_some(0))
+                    .for_each(partitions, |context, key, _| {
+                        if context.replicas.replica(key).is_some_and(|replica| replica.is_downloaded()) {
+                            0
+                        } else {
+                            NOT_YET
+                        }
+                    })
                     .await;
                 self.downloads.problem()
             }
@@ -111,16 +153,55 @@ impl BrokerSteps {
         }
     }
 
+    /// Commits wait during most of these steps, so they do nothing that can wait for a disk.
+    async fn answer_about_cut(&self, kind: i8, cut_id: i64, partitions: Vec<StepPartition>) -> BackupStepResponse {
+        let (holds, mut response) = (Arc::clone(&self.holds), BackupStepResponse::default());
+        let outcome = |is_intact| if is_intact { 0 } else { BackupStepRequest::BROKEN };
+        match (kind, self.commits.get()) {
+            (BackupStepRequest::HOLD_RECORDS, _) => {
+                let hold = move |context: &Context, key, epoch| {
+                    hold_records(context, &holds, cut_id, key, epoch).unwrap_or(NOT_YET)
+                };
+                response.results = self.for_each(partitions, hold).await;
+                self.context.round_requested.notify_one();
+            }
+            (BackupStepRequest::NOTE_ENDS, _) => {
+                let note = move |context: &Context, key, epoch| {
+                    note_end(context, &holds, cut_id, key, epoch).unwrap_or((NOT_YET, NOT_YET))
+                };
+                (response.results, response.stable_offsets) = self.for_each(partitions, note).await.into_iter().unzip();
+                self.context.round_requested.notify_one();
+            }
+            (BackupStepRequest::RELEASE_RECORDS, _) => {
+                response.results =
+                    self.for_each(partitions, move |_, key, _| outcome(holds.release(cut_id, key))).await;
+            }
+            (BackupStepRequest::HOLD_COMMITS, Some(commits)) => {
+                response.results = hold_commits(&**commits, cut_id, &partitions).await;
+                response.problem = "the transaction coordinator is loading, or a commit still lacks markers".into();
+            }
+            (BackupStepRequest::RELEASE_COMMITS, Some(commits)) => {
+                response.results =
+                    partitions.iter().map(|one| outcome(commits.release(one.partition, cut_id))).collect();
+            }
+            _ => {
+                response.results = vec![BackupStepRequest::BROKEN; partitions.len()];
+                response.problem = format!("step {kind} is unknown; upgrade the broker").into();
+            }
+        }
+        response
+    }
+
     /// Runs on another thread, because it locks thousands of replicas.
-    async fn for_each(
+    async fn for_each<T: Send + 'static>(
         &self,
         partitions: Vec<StepPartition>,
-        step: fn(&Context, TopicIdPartition, LeaderEpoch) -> Option<i64>,
-    ) -> Vec<i64> {
+        step: impl Fn(&Context, TopicIdPartition, LeaderEpoch) -> T + Send + 'static,
+    ) -> Vec<T> {
         let context = Arc::clone(&self.context);
         let result = move |asked: &StepPartition| {
             let key = TopicIdPartition { topic: TopicId(asked.topic_id), partition: asked.partition };
-            step(&context, key, asked.leader_epoch).unwrap_or(NOT_YET)
+            step(&context, key, asked.leader_epoch)
         };
         on_blocking_thread(move || partitions.iter().map(result).collect()).await
     }
@@ -160,14 +241,91 @@ impl BrokerSteps {
 }
 
 impl Steps for BrokerSteps {
-    fn ask<'a>(
+    fn ask_about_cut<'a>(
         &'a self,
         broker: BrokerId,
         kind: i8,
+        cut_id: i64,
         keys: &'a [(TopicIdPartition, LeaderEpoch)],
-    ) -> Pin<Box<dyn Future<Output = Result<BackupStepResponse, String>> + Send + 'a>> {
-        Box::pin(ask_in_parts(broker, kind, keys, move |request| self.send(broker, request)))
+    ) -> StepFuture<'a> {
+        Box::pin(ask_in_parts(broker, kind, keys, move |request| {
+            self.send(broker, BackupStepRequest { cut_id, ..request })
+        }))
     }
+}
+
+/// Holds the commits of these coordinators, and waits a moment for the markers of their earlier commits.
+async fn hold_commits(commits: &dyn HoldCommits, cut_id: i64, journals: &[StepPartition]) -> Vec<i64> {
+    let mut results = vec![NOT_YET; journals.len()];
+    for _ in 0..DRAIN_CHECKS {
+        for (journal, result) in journals.iter().zip(&mut results).filter(|(_, result)| **result == NOT_YET) {
+            *result = match commits.hold(journal.partition, journal.leader_epoch, cut_id) {
+                Some(true) => 0,
+                Some(false) => NOT_YET,
+                None => BackupStepRequest::BROKEN,
+            };
+        }
+        if !results.contains(&NOT_YET) || results.contains(&BackupStepRequest::BROKEN) {
+            break;
+        }
+        sleep(DRAIN_PAUSE).await;
+    }
+    results
+}
+
+/// Begins the hold of a leader, and returns its log start. A backup that contradicts the log has to be replaced first, because
+/// the bucket manager compares only the ends.
+fn hold_records(
+    context: &Context,
+    holds: &Holds,
+    cut_id: i64,
+    key: TopicIdPartition,
+    epoch: LeaderEpoch,
+) -> Option<Offset> {
+    let facts = leader_facts(context, key, epoch)?;
+    let start = facts.state.effective_start(facts.local_start);
+    if backup_diverges(&facts.state.starting_at(start), epoch, facts.log_end, &facts.epochs) {
+        request_upload(context, key, epoch, facts.log_end);
+        return None;
+    }
+    holds.begin(cut_id, key, epoch);
+    Some(start.0)
+}
+
+/// Returns the log end and the last stable offset of a leader, and asks for the upload of the records.
+fn note_end(
+    context: &Context,
+    holds: &Holds,
+    cut_id: i64,
+    key: TopicIdPartition,
+    epoch: LeaderEpoch,
+) -> Option<(Offset, Offset)> {
+    if !holds.contains(cut_id, key, epoch) {
+        hold_records(context, holds, cut_id, key, epoch)?;
+    }
+    let replica = context.replicas.replica(key)?;
+    let (end, stable, needs_upload) = replica.inspect(|partition| {
+        let state = partition.bucket_state().filter(|_| !partition.is_closed())?;
+        let end = partition.leadership().filter(|led| led.leader_epoch == epoch).map(|_| partition.log_end_offset())?;
+        let needs_upload = end > state.tiered_end() || state.effective_start(partition.local_start()) > state.log_start;
+        Some((end, partition.last_stable_offset(), needs_upload))
+    })?;
+    // The last stable offset of a new leader may still lag behind what it has compacted as a follower.
+    holds.limit_compaction(cut_id, &replica, stable.max(replica.compacted_end()));
+    // An idle partition costs no visit.
+    if needs_upload {
+        request_upload(context, key, epoch, end);
+    }
+    Some((end, stable))
+}
+
+fn leader_facts(context: &Context, key: TopicIdPartition, leader_epoch: LeaderEpoch) -> Option<TieredFacts> {
+    context.replicas.replica(key)?.tiered_facts().filter(|facts| facts.leader_epoch == Some(leader_epoch))
+}
+
+fn request_upload(context: &Context, key: TopicIdPartition, leader_epoch: LeaderEpoch, end: Offset) {
+    let wanted = (leader_epoch, end);
+    context.requested_flushes.lock().entry(key).and_modify(|known| *known = wanted.max(*known)).or_insert(wanted);
 }
 
 /// Fsyncs a log, and returns the offset below which the volume holds the records of this epoch's leader. Blocks.
@@ -184,13 +342,11 @@ fn fsync_log(replica: &Arc<Replica>, leader_epoch: LeaderEpoch) -> Option<Offset
 
 /// Asks the scheduler to upload a replica's log, and returns the log end.
 fn request_flush(context: &Context, key: TopicIdPartition, leader_epoch: LeaderEpoch) -> Option<Offset> {
-    let facts =
-        context.replicas.replica(key)?.tiered_facts().filter(|facts| facts.leader_epoch == Some(leader_epoch))?;
+    let facts = leader_facts(context, key, leader_epoch)?;
     let is_prefix = is_prefix_of_log(&facts.state, leader_epoch, facts.local_start, facts.log_end, &facts.epochs);
     // An idle partition costs no visit.
     if !is_prefix || facts.log_end > facts.state.tiered_end() {
-        let wanted = (leader_epoch, facts.log_end);
-        context.requested_flushes.lock().entry(key).and_modify(|known| *known = wanted.max(*known)).or_insert(wanted);
+        request_upload(context, key, leader_epoch, facts.log_end);
     }
     // The bucket manager compares only the ends, so it would take any other chain that reaches the log end
     // for complete.
@@ -219,6 +375,7 @@ where
     F: Future<Output = Result<BackupStepResponse, String>>,
 {
     let (mut results, mut first_epoch) = (Vec::new(), None);
+    let mut stable_offsets = Vec::new();
     loop {
         let mut partitions = Vec::new();
         for &(key, leader_epoch) in keys[results.len()..].iter().take(BackupStepRequest::MAX_PARTITIONS) {
@@ -233,8 +390,9 @@ where
             return Err(format!("broker {broker} has restarted between two requests"));
         }
         results.append(&mut response.results);
+        stable_offsets.append(&mut response.stable_offsets);
         if results.len() == keys.len() {
-            return Ok(BackupStepResponse { results, ..response });
+            return Ok(BackupStepResponse { results, stable_offsets, ..response });
         }
     }
 }

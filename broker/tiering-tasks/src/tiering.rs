@@ -28,7 +28,7 @@ use crate::format_check::FormatCheck;
 use crate::reads::{RemoteReads, RemoteReadsParts};
 use crate::replica_source::BucketRepairSource;
 use crate::safeguard::Safeguard;
-use crate::steps::{BrokerSteps, LowerOffsets};
+use crate::steps::{BrokerSteps, HoldCommits, LowerOffsets};
 use crate::{probe, scheduler};
 
 /// The number of problems that a status spells out. People read them, and the rest is only counted.
@@ -212,11 +212,24 @@ impl Tiering {
             tasks.track_future(Box::pin(Arc::clone(bucket_manager).run(stopping.clone()))),
         );
         failure.spawn(runtime, "downloads of backups", tasks.track_future(downloads));
+        let expiry = until_stopped(stopping.clone(), Box::pin(Arc::clone(&steps.holds).expire()));
+        failure.spawn(runtime, "holds for the cuts of backups", tasks.track_future(expiry));
     }
 
     /// Connects the group coordinator, which a restore needs. To be called before [`Self::spawn_tasks`]; only the first call counts.
     pub fn set_offset_lowering(&self, port: Arc<dyn LowerOffsets>) {
         self.steps.lowering.get_or_init(|| port);
+    }
+
+    /// Connects the transaction coordinators, which a cut needs. To be called like [`Self::set_offset_lowering`].
+    pub fn set_commit_holding(&self, port: Arc<dyn HoldCommits>) {
+        self.steps.commits.get_or_init(|| port);
+    }
+
+    /// Waits while a backup's cut needs records of these partitions that are not uploaded yet, but at most for 20 seconds
+    /// or `max_wait`. To be called before a client's deletion of records.
+    pub async fn wait_before_trim(&self, keys: &[TopicIdPartition], max_wait: Duration) {
+        self.steps.holds.wait_before_trim(keys, max_wait).await;
     }
 
     /// Answers a request from the bucket manager of another broker.

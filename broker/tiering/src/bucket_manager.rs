@@ -25,15 +25,15 @@ mod snapshot;
 
 pub use chain_finder::{ChainFinder, ListedChain, TooManyChains};
 pub use comparisons::Comparisons;
-pub use cuts::{Cuts, FlushStage, flushed_end};
+pub use cuts::{Cut, CutEnd, FlushStage, NotedPartition, OpenCut, flushed_end, partition_name};
 pub use duplicates::{duplicated_until, is_duplicate};
 pub use evidence::{Evidence, is_expired};
 pub use findings::{Findings, Problem};
 pub use full_scan::{FullScan, ScanStep};
 pub use rounds::{RoundPlan, Rounds};
 pub use snapshot::{
-    SNAPSHOT_HEADER_BYTES, SnapshotHeader, decode_snapshot, decode_snapshot_header, encode_snapshot,
-    max_snapshot_bytes, snapshot_format,
+    SNAPSHOT_HEADER_BYTES, SnapshotHeader, SnapshotKind, decode_cut, decode_snapshot, decode_snapshot_header,
+    encode_snapshot, max_snapshot_bytes, snapshot_format,
 };
 
 #[cfg(test)]

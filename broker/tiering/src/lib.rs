@@ -24,6 +24,7 @@ mod packing;
 mod planted;
 pub mod reads;
 pub mod retention;
+pub mod shortening;
 pub mod substitute;
 #[cfg(test)]
 mod tests;

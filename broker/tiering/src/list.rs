@@ -45,6 +45,11 @@ impl ObjectList {
         Self { group_size: group_size.clamp(2, MAX_GROUP_SIZE), items: Vec::new() }
     }
 
+    /// The same with the default size of groups, for a chain that is not built from a log.
+    pub fn with_default_groups() -> Self {
+        Self::new(DEFAULT_GROUP_SIZE)
+    }
+
     /// A list in which the whole chain is one group. It lets uploads continue if no earlier list can be read. Readers
     /// are still sent to the head for older offsets, so they succeed again once the lost objects are restored.
     pub fn from_metadata(objects: &TieredObjects) -> Self {

@@ -48,8 +48,24 @@ pub enum PlantedBug {
     BackupCommittedBelowCompactedEnd,
     /// The leader continues a backup that contains other records than its log.
     DivergedBackupContinued,
-    /// A snapshot gets the time of the newest cut as its recovery point, even if it does not cover that cut.
+    /// A cut notes the ends of the logs while transactions commit.
+    CutWithoutHold,
+    /// A cut notes the positions of consumers after the records.
+    CutNotesPositionsLast,
+    /// A cut ends at the last stable offsets, which can lie below the markers of committed transactions.
+    CutAtStableOffset,
+    /// A cut counts although the hold of the commits has broken, or a coordinator has changed.
+    CutIgnoresBrokenHold,
+    /// A cut counts as complete although the chains do not reach its ends.
     RecoveryPointUncovered,
+    /// Compaction goes on above a cut whose records are not uploaded yet.
+    CutIgnoresCompaction,
+    /// A cut gets the log starts of a later time.
+    CutFollowsLogStart,
+    /// A restore keeps the records above the cut.
+    CutNotApplied,
+    /// A restore commits the transactions that are open at the cut.
+    CutCommitsOpenTransactions,
     /// The bucket manager deletes the objects of a deleted topic that is still kept.
     DeletesKeptTopic,
     /// A restore leaves the offsets of groups above the restored ends.

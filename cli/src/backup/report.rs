@@ -188,8 +188,14 @@ mod tests {
     use super::*;
 
     fn verification(recovery_point_ms: Option<i64>, oldest_allowed_ms: Option<i64>, loss_count: u64) -> Verification {
-        let snapshot =
-            SnapshotInfo { number: 7, created_ms: 9000, recovery_point_ms, has_conflict: false, problem: None };
+        let snapshot = SnapshotInfo {
+            number: 7,
+            created_ms: 9000,
+            recovery_point_ms,
+            kind: odradek_assembly::backups::SnapshotKind::WithCut,
+            has_conflict: false,
+            problem: None,
+        };
         let loss = Loss { topic: "orders".to_owned(), partition: 3, offsets: 10..20, reason: "missing".to_owned() };
         let losses = vec![loss; usize::from(loss_count > 0)];
         let topic = |name: &str, kind| TopicBackup { name: name.to_owned(), kind, bytes: 0, offsets: Vec::new() };

@@ -55,6 +55,7 @@ impl RestoreOptions {
             cluster_id: self.restore_cluster_id.clone(),
             snapshot: self.restore_snapshot,
             accepts_loss: self.accept_loss,
+            ..RestoreChoice::default()
         };
         Ok(Some(RestoreFrom { store: TieredStorage::Configured(store), choice, brokers }))
     }

@@ -23,7 +23,7 @@ use odradek_model::{
     BucketPhase, BucketState, ClusterId, LogStart, Promise, SnapshotName, TieredObjects, TieredPhase, TopicIdPartition,
 };
 use odradek_tiering::bucket_manager::{
-    Evidence, SNAPSHOT_HEADER_BYTES, decode_snapshot, decode_snapshot_header, encode_snapshot,
+    Cut, CutEnd, Evidence, SNAPSHOT_HEADER_BYTES, decode_cut, decode_snapshot, decode_snapshot_header, encode_snapshot,
 };
 
 use crate::edits::{Files, checksum, edit};
@@ -36,7 +36,7 @@ pub fn check(input: &mut Unstructured<'_>) -> Result<()> {
     static VALID: LazyLock<Files> = LazyLock::new(valid_files);
     static BACKED_UP: LazyLock<Image> = LazyLock::new(|| image_with_backups(&VALID));
     static UPLOADED: LazyLock<[Bytes; 2]> =
-        LazyLock::new(|| [uploaded_snapshot(&VALID), encode_snapshot(&BACKED_UP, SNAPSHOT_NAME, 2, Some(1))]);
+        LazyLock::new(|| [uploaded_snapshot(&VALID), snapshot_with_cut(&BACKED_UP)]);
     UPLOADED.iter().try_for_each(|snapshot| check_uploaded_snapshot(input, snapshot))?;
     check_round_trip(&restores::check_request(&mut peek_all(input), &BACKED_UP)?);
     check_damaged_file(input, &VALID)?;
@@ -97,23 +97,33 @@ fn check_uploaded_snapshot(input: &Unstructured<'_>, valid: &[u8]) -> Result<()>
     repair("snapshot", &mut bytes);
     let header = decode_snapshot_header(&bytes);
     assert_eq!(decode_snapshot_header(&bytes[..bytes.len().min(SNAPSHOT_HEADER_BYTES)]), header);
-    match decode_snapshot(&bytes) {
-        Ok(image) => {
-            assert!(header.is_ok(), "{header:?}");
-            drop(Evidence::new(&image, SNAPSHOT_NAME));
-            check_round_trip(&image);
-            if let Ok(restored) = restores::restore_cluster(&image, restoring_image()) {
-                check_round_trip(&restored);
+    let cut = decode_cut(&bytes).transpose().map(|cut| cut.map(|cut| Image::clone(&cut.image)));
+    for decoded in [decode_snapshot(&bytes)].into_iter().chain(cut) {
+        match decoded {
+            Ok(image) => {
+                assert!(header.is_ok(), "{header:?}");
+                drop(Evidence::new(&image, SNAPSHOT_NAME));
+                check_round_trip(&image);
+                if let Ok(restored) = restores::restore_cluster(&image, restoring_image()) {
+                    check_round_trip(&restored);
+                }
             }
+            Err(reason) => assert_ne!(bytes, valid, "{reason}"),
         }
-        Err(reason) => assert_ne!(bytes, valid, "{reason}"),
     }
     Ok(())
 }
 
+fn snapshot_with_cut(image: &Image) -> Bytes {
+    let states = image.topics().flat_map(|topic| topic.bucket_states()).filter(|(_, state)| state.objects.is_some());
+    let ends =
+        states.map(|(key, state)| (key, CutEnd { end: state.tiered_end(), stable: state.log_start.0 })).collect();
+    encode_snapshot(image, SNAPSHOT_NAME, 2, true, Some(&Cut { time_ms: 1, image: image.clone().into(), ends }))
+}
+
 fn check_round_trip(image: &Image) {
-    let again =
-        decode_snapshot(&encode_snapshot(image, SNAPSHOT_NAME, 0, None)).expect("a broker reads its own snapshot");
+    let again = decode_snapshot(&encode_snapshot(image, SNAPSHOT_NAME, 0, false, None))
+        .expect("a broker reads its own snapshot");
     assert_eq!(encoded(&again), encoded(image));
 }
 
@@ -165,7 +175,7 @@ fn uploaded_snapshot(files: &Files) -> Bytes {
     for record in [Record::from(TieredPartitionRecord::new(key, &state)), deleted.into(), conflict.into()] {
         image.apply_mut(2, &record).expect("a valid record");
     }
-    encode_snapshot(&image, SNAPSHOT_NAME, 0, None)
+    encode_snapshot(&image, SNAPSHOT_NAME, 0, false, None)
 }
 
 fn open(disk: &SimulatedDisk) -> Option<(MetadataLog, Image)> {

@@ -69,7 +69,11 @@ pub(crate) fn handle(
         let deletions = if let Some(tiering) = broker.tiering.clone().filter(|_| broker.image().uses_tiering()) {
             let owned = Arc::clone(&broker);
             let mut targets = on_blocking_thread(move || resolve(&owned, &request)).await;
-            commit_log_starts(&tiering, &mut targets, time).await;
+            let found =
+                targets.iter().flat_map(|(_, partitions)| partitions).filter_map(|(_, found)| found.as_ref().ok());
+            let keys: Vec<_> = found.map(|(replica, _)| replica.key()).collect();
+            tiering.wait_before_trim(&keys, time / 2).await;
+            commit_log_starts(&tiering, &mut targets, deadline.saturating_duration_since(Instant::now())).await;
             on_blocking_thread(move || delete(&broker, targets)).await
         } else {
             on_blocking_thread(move || delete(&broker, resolve(&broker, &request))).await

@@ -160,7 +160,7 @@ fn write_backup(text: &mut Exposition, image: &Image, status: Option<&BackupStat
     gauge("odradek_backup_recovery_point_age_seconds", "Age of the oldest change that a restore could lose", age);
     let interval = status.map(|_| interval_ms as f64 / 1000.0);
     gauge("odradek_backup_interval_seconds", "Configured time between two recovery points", interval);
-    let unprotected = status.map(|_| image.unprotected_topics().count() as f64);
+    let unprotected = status.map(|status| status.unprotected_topics(image).count() as f64);
     gauge("odradek_backup_unprotected_topics", "Topics whose records the backup does not cover", unprotected);
     gauge(
         "odradek_restore_running",

@@ -47,8 +47,8 @@ impl Broker {
     pub(crate) fn backup_report(&self, access: &Access) -> Option<BackupReport> {
         let (status, image) = (self.tiering.as_ref()?.backup_status()?, self.image());
         // The sentence about the lagging partition can name any topic.
-        let lagging = status.lagging.filter(|_| image.topics().all(|topic| may_describe(access, &topic.name)));
-        let unprotected: Vec<&TopicName> = image.unprotected_topics().collect();
+        let lagging = status.lagging.clone().filter(|_| image.topics().all(|topic| may_describe(access, &topic.name)));
+        let unprotected: Vec<&TopicName> = status.unprotected_topics(&image).collect();
         let visible_unprotected = unprotected.iter().filter(|name| may_describe(access, name));
         let visible_unprotected =
             take_evenly(visible_unprotected, MAX_LISTED_TOPICS, |name| image.topic(name).map(|topic| &topic.account));
@@ -57,8 +57,9 @@ impl Broker {
         let visible_kept = kept.iter().filter(|(_, topic)| may_describe(access, &topic.name));
         let visible_kept = take_evenly(visible_kept, MAX_LISTED_TOPICS, |(_, topic)| topic.account.clone());
         let retention_ms = self.settings.current_number(&image, self.id, DELETED_TOPIC_RETENTION);
-        let restore =
-            image.topic_restore().map(|restore| self.topic_restore_report(&image, restore, status.restore, access));
+        let restore = image
+            .topic_restore()
+            .map(|restore| self.topic_restore_report(&image, restore, status.restore.clone(), access));
         Some(BackupReport {
             is_reported: true,
             is_enabled: status.is_enabled,

@@ -1,27 +1,29 @@
 // SPDX-License-Identifier: Apache-2.0
 //! Lists, chooses and reads the snapshots of one cluster.
 //!
-//! An older snapshot loses more records, so it is never chosen automatically. If the newest one is unusable, the error names
-//! the best alternative, and a person decides.
-use std::collections::VecDeque;
+//! An older snapshot loses more records, so it is chosen automatically only if the newer ones have no cut. If the newest one is
+//! unusable, the error names the best alternative, and a person decides.
+use std::collections::{BTreeMap, VecDeque};
 use std::fmt::Display;
 use std::sync::Arc;
 
 use odradek_metadata::{Image, RestoreRecords};
-use odradek_model::{SnapshotName, check_format};
+use odradek_model::{SnapshotName, Timestamp, TopicIdPartition, check_format};
 use odradek_platform::threads::on_blocking_thread;
 use odradek_tiering::bucket_manager::{
-    SNAPSHOT_HEADER_BYTES, SnapshotHeader, decode_snapshot, decode_snapshot_header, snapshot_format,
+    CutEnd, SNAPSHOT_HEADER_BYTES, SnapshotHeader, SnapshotKind, decode_cut, decode_snapshot, decode_snapshot_header,
+    snapshot_format,
 };
 use odradek_tiering::keys::{ParsedKey, SNAPSHOT_PREFIX, parse_key, snapshot_key};
 
-use super::parallel::in_parallel;
-use super::{BackupError, SnapshotInfo};
+use super::parallel::{MAX_PARALLEL, in_parallel};
+use super::{BackupError, RestoreChoice, SnapshotInfo};
 use crate::bucket::{Bucket, RemoteError};
 
-/// The search for a usable snapshot goes back this far, which covers a bucket conflict of three days with the
-/// default interval.
-const MAX_LISTED_SNAPSHOTS: usize = 1000;
+/// A listing keeps this number of snapshots, which take 32 MB. That is a history of nine years with the default interval.
+const MAX_LISTED_SNAPSHOTS: usize = 1_000_000;
+/// The search for an alternative to an unusable snapshot goes back this far, which covers a bucket conflict of three days.
+const MAX_ALTERNATIVES: usize = 1000;
 
 /// A snapshot in a listing.
 #[derive(Clone, Copy)]
@@ -32,10 +34,12 @@ pub(super) struct ListedSnapshot {
     is_ambiguous: bool,
 }
 
-/// A decoded snapshot.
+/// A decoded snapshot: either its cut, or its newest data.
 pub(crate) struct Snapshot {
     pub(crate) info: SnapshotInfo,
     pub(crate) image: Arc<Image>,
+    /// Where the cut ends, for the chains that go beyond it or may have open transactions there.
+    pub(crate) ends: BTreeMap<TopicIdPartition, CutEnd>,
 }
 
 impl Snapshot {
@@ -56,16 +60,22 @@ pub(crate) struct SnapshotReader {
 }
 
 impl SnapshotReader {
-    /// Reads and checks a snapshot of `size` bytes.
+    /// Reads and checks a snapshot of `size` bytes. The result is its cut, if it has one.
     pub(crate) async fn read(&self, name: SnapshotName, size: u64) -> Result<Snapshot, BackupError> {
+        self.read_part(name, size, false).await
+    }
+
+    async fn read_part(&self, name: SnapshotName, size: u64, takes_newest: bool) -> Result<Snapshot, BackupError> {
         if size > self.max_bytes {
             let reason = format!("it has {size} bytes, but the memory limit allows only {}", self.max_bytes);
             return Err(self.unreadable(name, reason));
         }
         let key = snapshot_key(name);
         let bytes = self.bucket.with_retries(|| self.bucket.get(&key, 0..size)).await?;
-        let decoded =
-            on_blocking_thread(move || decode(name, &bytes).map_err(|reason| (reason, snapshot_format(&bytes)))).await;
+        let decoded = on_blocking_thread(move || {
+            decode(name, &bytes, takes_newest).map_err(|reason| (reason, snapshot_format(&bytes)))
+        })
+        .await;
         decoded.map_err(|(reason, format)| match format.and_then(|format| check_format(format.into()).err()) {
             Some(other) => {
                 BackupError::OtherFormat(format!("cannot use the backup {}: {other}", self.bucket.full_key(&key)))
@@ -104,9 +114,15 @@ impl SnapshotReader {
         Ok(described.into_iter().flatten().collect())
     }
 
-    /// Reads the snapshot with this number, or else the newest one.
-    pub(super) async fn choose(&self, number: Option<u64>) -> Result<Snapshot, BackupError> {
+    /// Reads the snapshot that the choice selects.
+    pub(crate) async fn choose(&self, choice: &RestoreChoice) -> Result<Snapshot, BackupError> {
+        let (number, at_ms) = (choice.snapshot, choice.at_ms.filter(|_| choice.snapshot.is_none()));
+        let takes_newest = choice.takes_newest && at_ms.is_none();
         let mut listed = self.list(number).await?;
+        if let Some(at_ms) = at_ms.filter(|_| !listed.is_empty()) {
+            let chosen = self.find_moment(listed.make_contiguous(), at_ms).await?;
+            return self.read_usable(chosen, false, false).await;
+        }
         let Some(chosen) = listed.pop_front() else {
             let (prefix, wanted) = (self.bucket.full_key(SNAPSHOT_PREFIX), number.map(|number| format!(" {number}")));
             return Err(BackupError::Choice(format!(
@@ -114,7 +130,19 @@ impl SnapshotReader {
                 wanted.unwrap_or_default()
             )));
         };
-        let mut outcome = self.read_usable(chosen, number.is_some()).await;
+        let mut outcome = self.read_usable(chosen, number.is_some(), takes_newest).await;
+        let lacks_cut = outcome.as_ref().is_ok_and(|snapshot| snapshot.info.kind == SnapshotKind::WithoutCut);
+        if lacks_cut && number.is_none() && !takes_newest {
+            // A cut from before the backups were switched off says nothing about this cluster's records.
+            let ends_search = |info: &SnapshotInfo| !info.has_conflict && info.kind != SnapshotKind::WithoutCut;
+            if let Some((index, info)) = self.find(listed.make_contiguous(), ends_search).await?
+                && info.kind == SnapshotKind::WithCut
+            {
+                let earlier = listed[index];
+                listed.drain(..=index);
+                outcome = self.read_usable(earlier, false, false).await;
+            }
+        }
         if let Err(BackupError::Choice(message) | BackupError::Unreadable(message)) = &mut outcome {
             let advice = match self.first_usable(listed).await? {
                 Some(usable) => format!("; specify snapshot {usable}, which is the newest usable one"),
@@ -125,12 +153,59 @@ impl SnapshotReader {
         outcome
     }
 
-    async fn read_usable(&self, listed: ListedSnapshot, accepts_conflict: bool) -> Result<Snapshot, BackupError> {
+    /// The first of these snapshots whose header is intact and fulfils the condition, with its index.
+    async fn find(
+        &self,
+        listed: &[ListedSnapshot],
+        is_wanted: impl Fn(&SnapshotInfo) -> bool,
+    ) -> Result<Option<(usize, SnapshotInfo)>, RemoteError> {
+        for (chunk, first) in listed.chunks(MAX_PARALLEL).zip((0..).step_by(MAX_PARALLEL)) {
+            let described = in_parallel(chunk.len(), |index| self.describe(chunk[index])).await?;
+            let mut described = (first..).zip(described).filter_map(|(index, info)| Some((index, info?)));
+            if let Some(found) = described.find(|(_, info)| info.problem.is_none() && is_wanted(info)) {
+                return Ok(Some(found));
+            }
+        }
+        Ok(None)
+    }
+
+    /// The newest snapshot whose cut is not after `at_ms`. The clock of a controller may have jumped, so a bisection could miss it.
+    async fn find_moment(
+        &self,
+        listed: &mut [ListedSnapshot],
+        at_ms: Timestamp,
+    ) -> Result<ListedSnapshot, BackupError> {
+        let moment = |info: &SnapshotInfo| info.recovery_point_ms.filter(|_| info.kind == SnapshotKind::WithCut);
+        if let Some((index, _)) = self.find(listed, |info| moment(info).is_some_and(|time| time <= at_ms)).await? {
+            return Ok(listed[index]);
+        }
+        listed.reverse();
+        Err(BackupError::Choice(match self.find(listed, |info| moment(info).is_some()).await? {
+            Some((_, oldest)) => format!(
+                "the history does not reach back to {}; its oldest moment is {}, in snapshot {}",
+                format_time(at_ms),
+                format_time(moment(&oldest).unwrap_or(0)),
+                oldest.number
+            ),
+            None => {
+                "no snapshot has a recovery point, which needs a cluster with backups; specify one of the snapshots \
+                     that `odradek backup list` shows instead of a time"
+                    .to_owned()
+            }
+        }))
+    }
+
+    async fn read_usable(
+        &self,
+        listed: ListedSnapshot,
+        accepts_conflict: bool,
+        takes_newest: bool,
+    ) -> Result<Snapshot, BackupError> {
         let number = listed.name.number;
         if listed.is_ambiguous {
             return Err(BackupError::Choice(describe_ambiguity(number)));
         }
-        let snapshot = self.read(listed.name, listed.size).await?;
+        let snapshot = self.read_part(listed.name, listed.size, takes_newest).await?;
         if snapshot.info.has_conflict && !accepts_conflict {
             return Err(BackupError::Choice(format!(
                 "snapshot {number} was taken during a bucket conflict and may be outdated, so it is only used if \
@@ -141,10 +216,10 @@ impl SnapshotReader {
     }
 
     async fn first_usable(&self, candidates: VecDeque<ListedSnapshot>) -> Result<Option<u64>, BackupError> {
-        for listed in candidates {
+        for listed in candidates.into_iter().take(MAX_ALTERNATIVES) {
             // The header rules most candidates out, and is much cheaper to read.
             if self.describe(listed).await?.is_some_and(|info| !info.has_conflict && info.problem.is_none()) {
-                match self.read_usable(listed, false).await {
+                match self.read_usable(listed, false, false).await {
                     Ok(_) => return Ok(Some(listed.name.number)),
                     Err(error @ BackupError::Store(_)) => return Err(error),
                     Err(BackupError::Choice(_) | BackupError::Unreadable(_) | BackupError::OtherFormat(_)) => {}
@@ -170,6 +245,7 @@ impl SnapshotReader {
                 number: name.number,
                 created_ms: 0,
                 recovery_point_ms: None,
+                kind: SnapshotKind::default(),
                 has_conflict: false,
                 problem: Some(reason),
             },
@@ -181,24 +257,37 @@ impl SnapshotReader {
     }
 }
 
+/// A time in the form that `--at` accepts.
+fn format_time(time_ms: Timestamp) -> String {
+    jiff::Timestamp::from_millisecond(time_ms).map_or_else(|_| time_ms.to_string(), |time| format!("{time:.3}"))
+}
+
 fn describe_ambiguity(number: u64) -> String {
     format!("two copies of the cluster have each uploaded a snapshot with the number {number}")
 }
 
 fn decode_header(expected: SnapshotName, bytes: &[u8]) -> Result<SnapshotInfo, String> {
-    let SnapshotHeader { name, created_ms, recovery_point_ms, has_conflict, .. } = decode_snapshot_header(bytes)?;
+    let SnapshotHeader { name, created_ms, recovery_point_ms, has_conflict, kind, .. } = decode_snapshot_header(bytes)?;
     if name != expected {
         return Err(format!("its header belongs to {}", snapshot_key(name)));
     }
-    Ok(SnapshotInfo { number: name.number, created_ms, recovery_point_ms, has_conflict, problem: None })
+    Ok(SnapshotInfo { number: name.number, created_ms, recovery_point_ms, kind, has_conflict, problem: None })
 }
 
 /// Decodes a whole snapshot. Blocks.
-fn decode(name: SnapshotName, bytes: &[u8]) -> Result<Snapshot, String> {
-    let image = decode_snapshot(bytes)?;
+fn decode(name: SnapshotName, bytes: &[u8], takes_newest: bool) -> Result<Snapshot, String> {
+    let (image, ends) = match if takes_newest { None } else { decode_cut(bytes)? } {
+        Some(cut) => (cut.image, cut.ends),
+        None => (Arc::new(decode_snapshot(bytes)?), BTreeMap::new()),
+    };
+    let mut info = decode_header(name, bytes)?;
+    if takes_newest && info.kind == SnapshotKind::WithCut {
+        // The chain of a partition may have started over since the cut.
+        (info.kind, info.recovery_point_ms) = (SnapshotKind::WithoutCut, None);
+    }
     // A restore adds to these numbers, and the jump of the producer ids is a multiple of the epoch.
     if u32::try_from(image.epoch()).is_err() || image.end_offset().max(image.next_producer_id()) > i64::MAX / 2 {
         return Err("its controller epoch, end offset or next producer id is out of range".to_owned());
     }
-    Ok(Snapshot { info: decode_header(name, bytes)?, image: Arc::new(image) })
+    Ok(Snapshot { info, image, ends })
 }

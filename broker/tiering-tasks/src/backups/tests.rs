@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 //! Tests of the choice of a backup and of the walk, and the source cluster that the tests of restores use too.
+mod cuts;
 mod fallbacks;
 
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -16,7 +17,7 @@ use odradek_model::{
 use odradek_objects::{MemoryStore, Operation, StoreErrorKind, StoreFaults};
 use odradek_platform::clock::Random;
 use odradek_records::{BatchBuilder, BatchOptions};
-use odradek_tiering::bucket_manager::encode_snapshot;
+use odradek_tiering::bucket_manager::{Cut, CutEnd, encode_snapshot};
 use odradek_tiering::keys::{object_key, snapshot_key};
 use odradek_tiering::merge::{MergeInput, merge_objects};
 use odradek_tiering::{Footer, FooterState, ObjectBuilder, ObjectList, TRAILER_BYTES};
@@ -103,9 +104,18 @@ impl Source {
 
     /// Returns the key of the snapshot.
     pub(crate) fn upload_snapshot(&self, cluster: &str, number: u64) -> String {
+        self.upload_with_cut(cluster, number, Some((RECOVERY_POINT_MS, None)))
+    }
+
+    /// The same with the time and the end of its cut, or without a cut.
+    fn upload_with_cut(&self, cluster: &str, number: u64, cut: Option<(Timestamp, Option<CutEnd>)>) -> String {
         let name = SnapshotName { number, id: self.platform.number() };
         let key = format!("{cluster}/{}", snapshot_key(name));
-        self.store.insert(&key, encode_snapshot(&self.image, name, 100, Some(RECOVERY_POINT_MS)));
+        let cut = cut.map(|(time_ms, end)| {
+            let ends = end.map(|end| (self.key, end)).into_iter().collect();
+            Cut { time_ms, image: Arc::new(self.image.clone()), ends }
+        });
+        self.store.insert(&key, encode_snapshot(&self.image, name, 100, true, cut.as_ref()));
         key
     }
 
@@ -142,7 +152,9 @@ impl Source {
 
     /// Copies the objects to the cluster `new`, with less memory than one object needs.
     async fn copy(&self, transfer: Transfer<'_>, accepts_loss: bool) -> Result<WalkOutcome, RemoteError> {
-        let (old, new, chains) = (self.bucket("old"), self.bucket("new"), PartitionChain::all_in(&self.image));
+        let (old, new) = (self.bucket("old"), self.bucket("new"));
+        let topic = self.image.topic_by_id(self.key.topic).unwrap().name.clone();
+        let chains = [PartitionChain { topic, key: self.key, state: Arc::new(self.state()), cut: None }];
         Walk::new(&old, Some(Target { bucket: &new, transfer, accepts_loss }), &chains, 100, &|_, _| {}).run().await
     }
 }

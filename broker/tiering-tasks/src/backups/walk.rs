@@ -6,8 +6,10 @@
 //!
 //! A tiered partition loses only the offsets that its readers cannot read either, and consumers get an error there. A backup
 //! becomes a local log, in which a hole would go unnoticed, and could contain the tombstones for earlier values. So a backup keeps
-//! only its newest unbroken run of intact objects. `unreadable` handles the offsets at which a chain fails.
+//! only its newest unbroken run of intact objects. `unreadable` handles the offsets at which a chain fails, and
+//! `cutting` makes a chain end at the cut.
 
+mod cutting;
 mod unreadable;
 
 use std::collections::BTreeMap;
@@ -17,18 +19,20 @@ use std::sync::Arc;
 use bytes::Bytes;
 use odradek_metadata::Image;
 use odradek_model::{
-    BackupPhase, BucketPhase, BucketState, LogStart, ObjectEntry, ObjectName, Offset, TieredObjects, TopicId,
+    BackupPhase, BucketPhase, BucketState, LogStart, ObjectEntry, ObjectName, Offset, Planted, TieredObjects, TopicId,
     TopicIdPartition, TopicName,
 };
 use odradek_objects::StoreUrl;
 use odradek_tiering::FOOTER_READ_BYTES;
-use odradek_tiering::bucket_manager::is_expired;
+use odradek_tiering::PlantedBug;
+use odradek_tiering::bucket_manager::{CutEnd, is_expired};
 use odradek_tiering::keys::{ParsedKey, object_key, parse_key, partition_prefix};
 use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 
 use super::Loss;
 use super::parallel::{MAX_PARALLEL, in_parallel};
+use super::snapshots::Snapshot;
 use super::window::ReadWindow;
 use crate::bucket::{Bucket, RemoteError};
 use crate::replica_source::producers_of;
@@ -42,17 +46,27 @@ pub(crate) struct PartitionChain {
     pub(crate) topic: TopicName,
     pub(crate) key: TopicIdPartition,
     pub(crate) state: Arc<BucketState>,
+    /// `None` if the whole chain is restored as it is.
+    pub(crate) cut: Option<CutEnd>,
 }
 
 impl PartitionChain {
     /// All partitions of a snapshot that have objects.
-    pub(crate) fn all_in(image: &Image) -> Vec<Self> {
+    pub(crate) fn all_in(snapshot: &Snapshot) -> Vec<Self> {
+        let is_cut = !Planted::<PlantedBug>::default().has(PlantedBug::CutNotApplied);
         let mut chains = Vec::new();
-        for topic in image.topics() {
-            let states = topic.bucket_states().filter(|(_, state)| state.objects.is_some());
-            chains.extend(states.map(|(key, state)| Self { topic: topic.name.clone(), key, state: Arc::clone(state) }));
+        for topic in snapshot.image.topics() {
+            for (key, state) in topic.bucket_states().filter(|(_, state)| state.objects.is_some()) {
+                let cut = snapshot.ends.get(&key).copied().filter(|_| is_cut);
+                chains.push(Self { topic: topic.name.clone(), key, state: Arc::clone(state), cut });
+            }
         }
         chains
+    }
+
+    /// The end of the restored records.
+    fn end(&self) -> Offset {
+        self.cut.map_or(self.state.tiered_end(), |cut| cut.end)
     }
 }
 
@@ -94,7 +108,7 @@ pub(crate) struct WalkOutcome {
     pub(crate) given_up: u64,
     pub(crate) loss_count: u64,
     pub(crate) losses: Vec<Loss>,
-    /// The new states of the backups that have losses, by the partitions of the source.
+    /// The new states of the chains that end at a cut, and of the backups that have losses, by the partitions of the source.
     pub(crate) shortened: BTreeMap<TopicIdPartition, BucketState>,
     /// The oldest missing object of each partition, which is the first one to expire, and the newest, which is the first one
     /// that a merge replaces.
@@ -143,6 +157,8 @@ struct IntactRun {
     defect_after: Option<String>,
     /// The end of the newest offsets after the run to which no readable list leads.
     unlisted_end: Option<Offset>,
+    /// Whether the walk has passed unreadable offsets of a tiered partition.
+    has_passed_unreadable: bool,
 }
 
 impl IntactRun {
@@ -206,12 +222,42 @@ impl<'a> Walk<'a> {
     }
 
     async fn visit_partition(&self, partition: &PartitionChain) -> Result<(), RemoteError> {
-        let mut run = self.visit_chain(partition, partition.state.log_start.0).await?;
+        let (old, is_backup) = (&*partition.state, partition.state.phase.is_backup());
+        let rewritten = match Box::pin(self.rewrite_end(partition)).await {
+            Err(error @ RemoteError::Unavailable(_)) => return Err(error),
+            rewritten => rewritten,
+        };
+        let (mut state, copied_end) = match &rewritten {
+            Ok(Some(rewritten)) => (rewritten.state, rewritten.first.name.base),
+            Err(_) if is_backup => (*old, partition.end()),
+            Ok(None) | Err(_) => (*old, old.tiered_end()),
+        };
+        let mut run = self.visit_chain(partition, old.log_start.0..copied_end, old.log_start.0).await?;
+        match rewritten {
+            Ok(Some(rewritten)) => {
+                run.push(rewritten.first);
+                run.push(state.objects.unwrap_or_default().head);
+            }
+            Ok(None) => {}
+            Err(error) if is_backup => run.defect_after = Some(error.to_string()),
+            Err(error) => {
+                let (end, stable) = (partition.end(), partition.cut.map_or(0, |cut| cut.stable));
+                let reason = format!("the partition cannot end at the cut, and keeps its newer records, since {error}");
+                self.add_loss(partition, stable.min(end - 1)..end, reason);
+            }
+        }
+        if run.has_passed_unreadable {
+            Box::pin(self.approve_copies(partition, &state)).await?;
+        }
         if run.defect_after.is_some() {
             run = Box::pin(self.find_newer_run(partition, run)).await?;
         }
         if run.defect_before.is_some() || run.defect_after.is_some() {
-            self.shorten_backup(partition, run).await?;
+            state = self.shorten_backup(partition, &state, run).await?;
+        }
+        let state = Self::aborting_open_transactions(partition, state);
+        if state != *old {
+            self.outcome.lock().shortened.insert(partition.key, state);
         }
         Ok(())
     }
@@ -226,23 +272,32 @@ impl<'a> Walk<'a> {
         let start = run.ends.map_or(old.log_start.0, |(_, last)| last.name.end);
         let find =
             |end| source.with_retries(move || Box::pin(fallback::find_last_object(source, key, old, start..end)));
-        let mut found = find(old.tiered_end()).await?;
+        let mut found = find(partition.end()).await?;
         // A search sees only the last keys, which may all belong to damaged objects.
         if let (None, Some(end)) = (found, run.unlisted_end) {
             found = find(end).await?;
         }
         let Some(head) = found else { return Ok(run) };
         let state = BucketState { objects: old.objects.map(|objects| TieredObjects { head, ..objects }), ..*old };
-        let shorter = PartitionChain { topic: partition.topic.clone(), key, state: Arc::new(state) };
-        Ok(IntactRun { defect_after: run.defect_after, ..self.visit_chain(&shorter, start).await? })
+        let shorter = PartitionChain { topic: partition.topic.clone(), key, state: Arc::new(state), cut: None };
+        let offsets = old.log_start.0..head.name.end;
+        Ok(IntactRun { defect_after: run.defect_after, ..self.visit_chain(&shorter, offsets, start).await? })
     }
 
-    /// Visits the objects to which the head leads. The outcome already counts the objects below `counted_end`.
-    async fn visit_chain(&self, partition: &PartitionChain, counted_end: Offset) -> Result<IntactRun, RemoteError> {
-        let (mut offset, mut run) = (partition.state.log_start.0, IntactRun::default());
-        let mut has_unreadable = false;
-        while offset < partition.state.tiered_end() {
-            for checked in self.visit_next_objects(partition, offset).await? {
+    /// Visits the objects that end within `offsets` or at their end. The outcome already counts the objects below `counted_end`.
+    async fn visit_chain(
+        &self,
+        partition: &PartitionChain,
+        offsets: Range<Offset>,
+        counted_end: Offset,
+    ) -> Result<IntactRun, RemoteError> {
+        let (mut offset, mut run) = (offsets.start, IntactRun::default());
+        while offset < offsets.end {
+            let visited = self.visit_next_objects(partition, offset..offsets.end).await?;
+            if visited.is_empty() {
+                break;
+            }
+            for checked in visited {
                 offset = match checked {
                     Checked::Intact(entry) => {
                         run.push(entry);
@@ -252,7 +307,7 @@ impl<'a> Walk<'a> {
                         entry.name.end
                     }
                     Checked::Passed(end) => {
-                        has_unreadable = true;
+                        run.has_passed_unreadable = true;
                         end
                     }
                     Checked::Broken(end, defect) => {
@@ -266,24 +321,25 @@ impl<'a> Walk<'a> {
                 };
             }
         }
-        if has_unreadable {
-            Box::pin(self.approve_copies(partition)).await?;
-        }
         Ok(run)
     }
 
-    /// Visits the object that contains `offset`, and the following objects of the same list.
+    /// Visits the object that contains the first offset, and the following objects of the same list, unless they end above the last.
     async fn visit_next_objects(
         &self,
         partition: &PartitionChain,
-        offset: Offset,
+        offsets: Range<Offset>,
     ) -> Result<Vec<Checked>, RemoteError> {
-        let (source, key) = (self.source, partition.key);
-        let entries = match source.with_retries(|| chain::look_up(source, key, &partition.state, offset)).await? {
+        let (source, key, offset) = (self.source, partition.key, offsets.start);
+        let mut entries = match source.with_retries(|| chain::look_up(source, key, &partition.state, offset)).await? {
             Ok(entries) => entries,
             Err(unusable) => return Ok(vec![Box::pin(self.visit_unlisted(partition, offset, unusable)).await?]),
         };
         assert!(!entries.is_empty(), "a lookup below the tiered end finds an object or fails");
+        entries.retain(|entry| entry.name.end <= offsets.end);
+        if entries.is_empty() {
+            return Ok(Vec::new());
+        }
         let is_copied = self.find_copies(key, &entries).await?;
         let mut listed = Vec::new();
         if self.reads_only_footers(partition) {
@@ -343,13 +399,17 @@ impl<'a> Walk<'a> {
             }
             Err(error) => Box::pin(self.visit_unreadable(partition, entry.name, entry.name.base, error)).await?,
         };
+        self.add_progress(entry);
+        Ok(checked)
+    }
+
+    fn add_progress(&self, entry: &ObjectEntry) {
         let visited_bytes = {
             let mut outcome = self.outcome.lock();
             outcome.visited_bytes = outcome.visited_bytes.saturating_add(entry.record_bytes);
             outcome.visited_bytes
         };
         (self.progress)(visited_bytes.min(self.total_bytes), self.total_bytes);
-        Ok(checked)
     }
 
     /// Only reads report an object as missing or damaged, so these errors always refer to the source.
@@ -389,9 +449,13 @@ impl<'a> Walk<'a> {
     }
 
     /// Computes the state that contains only the run, and reports all offsets whose records this gives up.
-    async fn shorten_backup(&self, partition: &PartitionChain, run: IntactRun) -> Result<(), RemoteError> {
-        let old = &*partition.state;
-        let (start, end) = (old.log_start.0, old.tiered_end());
+    async fn shorten_backup(
+        &self,
+        partition: &PartitionChain,
+        old: &BucketState,
+        run: IntactRun,
+    ) -> Result<BucketState, RemoteError> {
+        let (start, end) = (old.log_start.0, partition.end());
         let kept = run.ends.map_or(start..start, |(first, last)| first.name.base.max(start)..last.name.end);
         let mut lost_from = kept.end;
         let mut state = BucketState {
@@ -402,7 +466,7 @@ impl<'a> Walk<'a> {
         };
         if let Some(((oldest, head), objects)) = run.ends.zip(old.objects) {
             let mut objects = TieredObjects { head, oldest, ..objects };
-            if kept.end < end {
+            if kept.end < old.tiered_end() {
                 let bucket = self.target.map_or(self.source, |target| target.bucket);
                 let key = self.target.map_or(partition.key, |target| target.key(partition.key));
                 let footer = bucket.with_retries(|| chain::read_footer(bucket, key, head.name, head.size)).await?;
@@ -417,15 +481,14 @@ impl<'a> Walk<'a> {
         if let Some(defect) = run.defect_before {
             self.add_loss(partition, start..kept.start, defect);
         }
-        if let Some(mut defect) = run.defect_after {
+        if let Some(mut defect) = run.defect_after.filter(|_| kept.end < end) {
             if lost_from < kept.end {
                 defect =
                     format!("{defect}; below offset {}, only the transactions that are open there are lost", kept.end);
             }
             self.add_loss(partition, lost_from..end, defect);
         }
-        self.outcome.lock().shortened.insert(partition.key, state);
-        Ok(())
+        Ok(state)
     }
 
     fn count_object(&self, entry: &ObjectEntry) {

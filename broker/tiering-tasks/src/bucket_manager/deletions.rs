@@ -129,6 +129,7 @@ impl Round<'_> {
         let parts = &self.manager.parts;
         for (key, generation) in std::mem::take(&mut self.broken_backups) {
             self.manager.check_term(self.term)?;
+            self.manager.progress.lock().note_lost_backup(&parts.metadata.image(), Some(key.topic));
             alter_backup_fully(parts, AlterBackup::Reset { key, generation, highest_listed: generation }).await?;
             warn!(topic_id = %key.topic, partition = key.partition, "backup has lost an object; starting over");
         }

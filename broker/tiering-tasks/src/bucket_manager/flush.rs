@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Gives new partitions a backup, and makes the leaders upload their logs before a snapshot.
+//! Gives new partitions a backup, and makes the leaders upload their logs without a cut.
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
@@ -7,7 +7,7 @@ use std::time::Duration;
 use odradek_metadata::{AlterBackup, Image};
 use odradek_model::{BrokerId, LeaderEpoch, Offset, TopicIdPartition};
 use odradek_platform::task_set::TaskSet;
-use odradek_tiering::bucket_manager::{Cuts, FlushStage, flushed_end};
+use odradek_tiering::bucket_manager::{FlushStage, flushed_end};
 use odradek_wire::private::BackupStepRequest;
 use tokio::time::{Instant, sleep};
 use tracing::debug;
@@ -19,8 +19,8 @@ use super::{BucketManager, ManagerParts};
 const FIRST_BACKUP_INTERVAL: Duration = Duration::from_secs(1);
 /// A flush looks at its remaining partitions after a pause that doubles from this value. Doing so after each commit would take
 /// quadratic time.
-const FIRST_PAUSE: Duration = Duration::from_millis(10);
-const MAX_PAUSE: Duration = Duration::from_millis(500);
+pub(super) const FIRST_PAUSE: Duration = Duration::from_millis(10);
+pub(super) const MAX_PAUSE: Duration = Duration::from_millis(500);
 
 /// Waits for a topic and begins its backup, which ends the bucket manager's term. Never returns.
 pub(super) async fn begin_first_backup(manager: &BucketManager) {
@@ -35,11 +35,11 @@ pub(super) async fn begin_first_backup(manager: &BucketManager) {
     }
 }
 
-/// Flushes all protected partitions, stage by stage, within `interval`. A stage that times out holds back only the recovery point.
-pub(super) async fn flush_all(parts: &ManagerParts, cuts: &mut Cuts, interval: Duration) {
-    let stages = FlushStage::partitions(&parts.metadata.image());
-    for (stage, keys) in stages {
-        if !flush(parts, &keys, interval / FlushStage::COUNT, cuts).await {
+/// Flushes all protected partitions, stage by stage, within `timeout`.
+pub(super) async fn flush_all(parts: &ManagerParts, timeout: Duration) {
+    for stage in FlushStage::ALL {
+        let keys = stage.partitions(&parts.metadata.image());
+        if !flush_partitions(parts, &keys, timeout / FlushStage::ALL.len() as u32).await {
             debug!(?stage, "a stage of the flush has timed out; continuing without its remaining records");
         }
     }
@@ -47,11 +47,6 @@ pub(super) async fn flush_all(parts: &ManagerParts, cuts: &mut Cuts, interval: D
 
 /// Waits until all records that these partitions hold now are committed to the bucket. Returns false after the timeout.
 pub(super) async fn flush_partitions(parts: &ManagerParts, keys: &[TopicIdPartition], timeout: Duration) -> bool {
-    flush(parts, keys, timeout, &mut Cuts::default()).await
-}
-
-/// Unanswered requests end with the call, since a late answer would not hold for the next cut.
-async fn flush(parts: &ManagerParts, keys: &[TopicIdPartition], timeout: Duration, cuts: &mut Cuts) -> bool {
     let (started, mut pause) = (Instant::now(), FIRST_PAUSE);
     let mut pending = Pending::new(keys);
     // Each broker gets one request at a time, so a silent broker delays no other.
@@ -77,7 +72,7 @@ async fn flush(parts: &ManagerParts, keys: &[TopicIdPartition], timeout: Duratio
             let (broker, asked, response) = ended.expect("no request of a flush panics");
             busy.remove(&broker);
             match response {
-                Ok(response) => pending.add_answers(&asked, &response.results, cuts),
+                Ok(response) => pending.add_answers(&asked, &response.results),
                 Err(error) => debug!(%broker, %error, "flush request failed; retrying"),
             }
         }
@@ -110,9 +105,8 @@ impl Pending {
         questions
     }
 
-    fn add_answers(&mut self, asked: &[(TopicIdPartition, LeaderEpoch)], log_ends: &[Offset], cuts: &mut Cuts) {
+    fn add_answers(&mut self, asked: &[(TopicIdPartition, LeaderEpoch)], log_ends: &[Offset]) {
         for (&(key, epoch), &end) in asked.iter().zip(log_ends).filter(|(_, end)| **end >= 0) {
-            cuts.add_log_end(key, end);
             if let Some(answer) = self.0.get_mut(&key) {
                 *answer = Some((epoch, answer.map_or(end, |(_, known)| known.min(end))));
             }

@@ -10,21 +10,21 @@ use std::time::Duration;
 use odradek_metadata::{AlterBackup, AlterBucket, Image, MAX_SNAPSHOT_NAMES};
 use odradek_model::{BackupPhase, DELETED_TOPIC_RETENTION, MonotonicTime, SnapshotName};
 use odradek_platform::threads::on_blocking_thread;
-use odradek_tiering::bucket_manager::{Cuts, Evidence, encode_snapshot};
+use odradek_tiering::bucket_manager::{Cut, Evidence, encode_snapshot};
 use odradek_tiering::keys::{ParsedKey, SNAPSHOT_PREFIX, parse_key, snapshot_key};
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout};
 use tracing::warn;
 
-use super::flush::flush_all;
+use super::cuts::Cuts;
 use super::requests::{BackOff, Listing, alter_backup_fully, execute};
-use super::{BucketManager, ManagerError, ManagerParts, Term};
+use super::{BucketManager, ManagerError, ManagerParts, Term, protected_topics};
 use crate::backups::MAX_DESCRIBED_SNAPSHOTS;
 use crate::backups::snapshots::SnapshotReader;
 use crate::bucket::RemoteError;
 use crate::chain;
 
-/// A snapshot whose upload has succeeded.
+/// A snapshot whose upload has succeeded, and by which objects may be judged.
 pub(super) struct Uploaded {
     pub(super) evidence: Evidence,
     pub(super) size: u64,
@@ -49,14 +49,25 @@ pub(super) async fn run(manager: &BucketManager, term: Term, newest: &watch::Sen
         let started = Instant::now();
         let outcome = upload(manager, term, &mut cuts).await;
         manager.refresh_status();
-        if let Some(uploaded) = manager.record_outcome("upload a snapshot of the metadata", outcome) {
-            manager.progress.lock().snapshot_at = Some(uploaded.at);
-            newest.send_replace(Some(Arc::new(uploaded)));
+        let outcome = manager.record_outcome("upload a snapshot of the metadata", outcome);
+        let pause = async {
+            let Some(uploaded) = outcome else { return back_off.wait().await };
+            manager.progress.lock().snapshot_at = Some(manager.parts.clock.monotonic());
+            if let Some(uploaded) = uploaded {
+                newest.send_replace(Some(Arc::new(uploaded)));
+            }
             back_off = BackOff::new(settings);
-            // The time of a flush must not add to the age of the next recovery point.
+            // The time of a cut must not add to the age of the next recovery point.
             wait_for_interval(&manager.parts, if term.is_backup_enabled { started } else { Instant::now() }).await;
-        } else {
-            back_off.wait().await;
+        };
+        let following = async {
+            Box::pin(cuts.follow(&manager.parts)).await;
+            std::future::pending::<()>().await;
+        };
+        tokio::select! {
+            biased;
+            () = pause => {}
+            () = following => {}
         }
     }
 }
@@ -80,8 +91,11 @@ pub(super) async fn inherit_age(manager: &BucketManager) {
     // A plan contains the recovery point of its source.
     snapshots.retain(|info| info.problem.is_none() && plan.is_none_or(|plan| info.number > plan.number));
     let oldest_ms = snapshots.last().filter(|_| had_backups).map(|info| info.created_ms);
-    let from_ms = snapshots.iter().find_map(|info| info.recovery_point_ms).or(oldest_ms);
-    let mut progress = manager.progress.lock();
+    let point_ms = snapshots.iter().find_map(|info| info.recovery_point_ms);
+    let (from_ms, mut progress) = (point_ms.or(oldest_ms), manager.progress.lock());
+    if point_ms.is_none() && plan.is_none() {
+        progress.covered.get_or_insert_default();
+    }
     if from_ms.is_some() && progress.recovery_point_ms.is_none() && progress.age_from_ms == term_start_ms {
         progress.age_from_ms = from_ms.min(term_start_ms);
     }
@@ -109,7 +123,7 @@ async fn wait_for_interval(parts: &ManagerParts, from: Instant) {
     }
 }
 
-/// Releases the deleted topics whose time is up, switches backups on or off, and flushes them.
+/// Releases the deleted topics whose time is up, switches backups on or off, and takes a cut.
 async fn prepare(manager: &BucketManager, term: Term, cuts: &mut Cuts) -> Result<(), ManagerError> {
     let (parts, is_enabled) = (&manager.parts, term.is_backup_enabled);
     let now_ms = parts.clock.now_ms();
@@ -121,7 +135,7 @@ async fn prepare(manager: &BucketManager, term: Term, cuts: &mut Cuts) -> Result
         manager.check_term(term)?;
         if is_emptied {
             // Idle partitions would otherwise count as backed up until the next full listing.
-            manager.progress.lock().set_recovery_point(None);
+            manager.progress.lock().note_lost_backup(&parts.metadata.image(), None);
             alter_backup_fully(parts, AlterBackup::Switch { is_enabled: false }).await?;
             warn!("the bucket has lost its snapshots and backups; uploading all backups again");
         }
@@ -136,13 +150,10 @@ async fn prepare(manager: &BucketManager, term: Term, cuts: &mut Cuts) -> Result
     if is_release_due {
         alter_backup_fully(parts, AlterBackup::Release { deleted_by_ms }).await?;
     }
-    if is_enabled || has_backup(&parts.metadata.image()) {
-        alter_backup_fully(parts, AlterBackup::Switch { is_enabled }).await?;
-    }
     if is_enabled {
-        // The commands have waited for all metadata from before `now_ms`.
-        cuts.begin(now_ms, &parts.metadata.image());
-        flush_all(parts, cuts, interval(parts)).await;
+        Box::pin(cuts.advance(manager, interval(parts))).await?;
+    } else if has_backup(&parts.metadata.image()) {
+        alter_backup_fully(parts, AlterBackup::Switch { is_enabled }).await?;
     }
     Ok(())
 }
@@ -171,7 +182,9 @@ fn has_backup(image: &Image) -> bool {
     image.topics().flat_map(|topic| topic.bucket_states()).any(|(_, state)| state.phase == BackupPhase::Uploading)
 }
 
-async fn upload(manager: &BucketManager, term: Term, cuts: &mut Cuts) -> Result<Uploaded, ManagerError> {
+/// Returns `None` for the snapshot of a cluster with backups that has no cut. It proves nothing to be unneeded, since a restore would
+/// take an earlier cut instead, and since an open cut may still need older objects.
+async fn upload(manager: &BucketManager, term: Term, cuts: &mut Cuts) -> Result<Option<Uploaded>, ManagerError> {
     let parts = &manager.parts;
     if term.conflict.is_none() {
         Box::pin(prepare(manager, term, cuts)).await?;
@@ -188,22 +201,33 @@ async fn upload(manager: &BucketManager, term: Term, cuts: &mut Cuts) -> Result<
     // The image is taken before any later name is committed, so a higher number never stands for older metadata.
     let (image, now_ms) = (parts.metadata.image(), parts.clock.now_ms());
     manager.check_term(term)?;
-    let (point_ms, lagging) = (cuts.advance(&image), cuts.lagging(&image));
-    {
+    let cut = cuts.last(manager);
+    let (point_ms, lagging) = (cut.as_ref().map(|cut| cut.time_ms), cuts.lagging());
+    let lost_backups = {
         // Until the PUT has succeeded, a restore may find either this snapshot or the previous one.
         let mut progress = manager.progress.lock();
         let certain_ms = progress.recovery_point_ms.min(point_ms);
         progress.set_recovery_point(certain_ms);
         progress.lagging = lagging;
-    }
-    let image = Arc::new(image.with_file_defaults(&parts.settings.topic_defaults));
-    let (bytes, evidence) =
-        on_blocking_thread(move || (encode_snapshot(&image, name, now_ms, point_ms), Evidence::new(&image, name)))
-            .await;
+        progress.lost_backups
+    };
+    let settings = Arc::clone(&parts.settings);
+    let (bytes, evidence, covered) = on_blocking_thread(move || {
+        let with_defaults = |image: &Image| image.with_file_defaults(&settings.topic_defaults);
+        let cut = cut.map(|cut| Cut { image: Arc::new(with_defaults(&cut.image)), ..Cut::clone(&cut) });
+        let bytes = encode_snapshot(&with_defaults(&image), name, now_ms, term.is_backup_enabled, cut.as_ref());
+        let judged = if term.is_backup_enabled { cut.as_ref().map(|cut| &cut.image) } else { Some(&image) };
+        (bytes, judged.map(|image| Evidence::new(image, name)), cut.as_ref().map(|cut| protected_topics(&cut.image)))
+    })
+    .await;
     let key = snapshot_key(name);
     parts.bucket.with_retries(|| parts.bucket.put(&key, bytes.clone())).await?;
-    manager.progress.lock().set_recovery_point(point_ms);
-    Ok(Uploaded { evidence, size: bytes.len() as u64, at: parts.clock.monotonic() })
+    let mut progress = manager.progress.lock();
+    if let Some(covered) = covered.filter(|_| progress.lost_backups == lost_backups) {
+        progress.set_recovery_point(point_ms);
+        progress.covered = Some(Arc::new(covered));
+    }
+    Ok(evidence.map(|evidence| Uploaded { evidence, size: bytes.len() as u64, at: parts.clock.monotonic() }))
 }
 
 /// A store without any of the earlier snapshots was probably emptied or replaced. This raises the alert at once, while the

@@ -1,34 +1,29 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Computes the recovery point of a snapshot, and the order in which topics are flushed before it.
+//! A *cut* is one consistent moment of a cluster: its metadata, and the log ends that all leaders have reported while no
+//! transaction could commit (docs/protocol/backup.md, "Taking a cut").
 //!
-//! A *cut* consists of a time and of the log ends that the leaders have reported after that time. Every record that was
-//! acknowledged before the time lies below these ends. So if the chains in a snapshot reach all of them, the snapshot *covers*
-//! the cut, and the cut's time is its recovery point.
+//! The records below these ends are not in the bucket at that moment. So an [`OpenCut`] watches the metadata, and keeps the first
+//! state of each partition whose chain reaches the end. Whatever happens to the chain afterwards cannot change the cut.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
-use odradek_metadata::{Image, TopicImage};
+use bytes::Bytes;
+use odradek_metadata::records::{RemoveTopicRecord, TieredPartitionRecord};
+use odradek_metadata::{Image, Record, TopicImage};
 use odradek_model::{
-    BackupPhase, BucketPhase, Offset, Planted, SHARE_STATE_TOPIC, Timestamp, TopicId, TopicIdPartition,
+    BackupPhase, BrokerId, BucketPhase, BucketState, LeaderEpoch, LogStart, Offset, Planted, SHARE_STATE_TOPIC,
+    TieredObjects, Timestamp, TopicId, TopicIdPartition,
 };
 
 use crate::PlantedBug;
 
-/// The last covered cut, the oldest open one and the current one. The oldest open cut lets the recovery point advance even if
-/// uploads always take longer than an interval. Each cut takes 8 bytes for a partition.
-const MAX_CUTS: usize = 3;
-
-/// The end of a partition whose leader has not answered. No chain reaches it.
-const UNKNOWN_END: Offset = Offset::MAX;
-
-/// The groups of topics that are flushed one after the other. In a backup, the positions of consumers are thus older than the
+/// The groups of topics whose ends are noted one after the other. In a backup, the positions of consumers are thus older than the
 /// output that they stand for, and schemas are newer than the records that use them.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum FlushStage {
-    /// The offsets of groups and of Kafka Connect.
-    Offsets,
-    /// The state of queues.
-    ShareState,
+    /// The offsets of groups and of Kafka Connect, and the state of queues.
+    Positions,
     /// All topics that belong to no other stage.
     Records,
     /// The topic of the schema registry.
@@ -36,28 +31,26 @@ pub enum FlushStage {
 }
 
 impl FlushStage {
-    /// The number of stages.
-    pub const COUNT: u32 = Self::Schemas as u32 + 1;
+    /// All stages, in their order.
+    pub const ALL: [Self; 3] = [Self::Positions, Self::Records, Self::Schemas];
 
     /// The stage of a partition of this topic.
     pub fn of(topic: &str, phase: BucketPhase) -> Self {
         match topic {
-            SHARE_STATE_TOPIC => Self::ShareState,
+            SHARE_STATE_TOPIC => Self::Positions,
             "_schemas" => Self::Schemas,
-            _ if phase.is_backup() && topic.ends_with("offsets") => Self::Offsets,
+            _ if phase.is_backup() && topic.ends_with("offsets") => Self::Positions,
             _ => Self::Records,
         }
     }
 
-    /// The partitions with a tiered state, by their stages.
-    pub fn partitions(image: &Image) -> BTreeMap<Self, Vec<TopicIdPartition>> {
-        let mut stages = BTreeMap::<Self, Vec<_>>::new();
-        for topic in image.topics() {
-            for (key, state) in topic.bucket_states() {
-                stages.entry(Self::of(&topic.name, state.phase)).or_default().push(key);
-            }
-        }
-        stages
+    /// The partitions of this stage whose leaders upload their records.
+    pub fn partitions(self, image: &Image) -> Vec<TopicIdPartition> {
+        let keys = image.topics().flat_map(|topic| {
+            let states = topic.bucket_states().filter(move |(_, state)| Self::of(&topic.name, state.phase) == self);
+            states.map(|(key, _)| key).filter(|key| flushed_end(topic, key.partition).is_some())
+        });
+        keys.collect()
     }
 }
 
@@ -72,177 +65,221 @@ pub fn flushed_end(topic: &TopicImage, partition: i32) -> Option<Offset> {
     (uploads && !topic.is_copy_disabled()).then(|| state.tiered_end())
 }
 
-#[derive(Debug)]
-struct Cut {
-    time_ms: Timestamp,
-    /// An end for each partition, even for an unprotected one. So a partition without an entry was created after the time.
-    ends: BTreeMap<TopicId, Vec<Offset>>,
+/// The name of a partition for people, such as `orders-3`.
+pub fn partition_name(image: &Image, key: TopicIdPartition) -> String {
+    let topic = image.topic_by_id(key.topic).map_or_else(|| key.topic.to_string(), |topic| topic.name.to_string());
+    format!("{topic}-{}", key.partition)
 }
 
-impl Cut {
-    /// Describes the first partition whose chain does not reach this cut.
-    fn first_uncovered(&self, image: &Image) -> Option<String> {
-        self.ends.iter().find_map(|(id, ends)| {
-            let topic = image.topic_by_id(*id)?;
-            ends.iter().zip(0..).find_map(|(end, partition)| {
-                let flushed = flushed_end(topic, partition).filter(|flushed| flushed < end)?;
-                let key = TopicIdPartition { topic: *id, partition };
-                let reason = match image.partition(key).and_then(|partition| partition.leader) {
-                    None => "it has no leader".to_owned(),
-                    Some(leader) if *end == UNKNOWN_END => {
-                        format!("its leader, broker {leader}, has not answered or is replacing the backup")
-                    }
-                    Some(leader) => format!(
-                        "broker {leader} has not uploaded offsets {flushed} to {}; look for an open transaction, and \
-                         for slow or blocked uploads",
-                        end - 1
-                    ),
-                };
-                Some(format!("{}-{partition}: {reason}", topic.name))
-            })
-        })
+/// Where a cut ends in one partition.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct CutEnd {
+    /// The log end. A restore gives up the records from here on.
+    pub end: Offset,
+    /// The last stable offset. The transactions that are open at the end, and that a restore aborts, begin here or later.
+    pub stable: Offset,
+}
+
+/// A cut whose records are all in the bucket.
+#[derive(Clone, Debug)]
+pub struct Cut {
+    /// The recovery point. The cut contains all records and commits that were acknowledged before this time.
+    pub time_ms: Timestamp,
+    /// The metadata at that moment, but with states whose chains reach the ends.
+    pub image: Arc<Image>,
+    /// The partitions whose chain goes beyond the cut, or may end with open transactions. All others are restored as they are.
+    pub ends: BTreeMap<TopicIdPartition, CutEnd>,
+}
+
+/// What a leader has reported for a cut.
+#[derive(Clone, Copy, Debug)]
+pub struct NotedPartition {
+    /// The leader.
+    pub leader: BrokerId,
+    /// Its epoch. Only a commit in this epoch proves that the chain contains the records which the leader had.
+    pub leader_epoch: LeaderEpoch,
+    /// The log start from before any position was noted. Consumers in the cut may need all records from here on.
+    pub start: LogStart,
+    /// The log end and the last stable offset.
+    pub end: CutEnd,
+    /// The state from before the leader was asked. An open cut replaces it by later ones.
+    pub state: BucketState,
+}
+
+impl NotedPartition {
+    fn is_uploaded(&self) -> bool {
+        self.state.log_start >= self.start && self.state.tiered_end() >= self.end.end
+    }
+
+    /// Takes a later state, but keeps the log start of the cut. Returns false if records of the cut were deleted before their upload.
+    fn follow(&mut self, next: &BucketState) -> bool {
+        let (old, start) = (self.state, self.start);
+        let continued = old.objects.zip(next.objects).filter(|_| old.generation == next.generation);
+        self.state = if next.log_start <= start {
+            *next
+        } else if start.0 >= self.end.end {
+            BucketState { log_start: start, objects: None, ..*next }
+        } else if let Some((earlier, later)) = continued.filter(|_| next.log_start.0 < old.tiered_end()) {
+            // The log start has never reached the chain's end, so the head's lists still lead to the expired objects.
+            let oldest = if later.oldest.name.base <= start.0 { later.oldest } else { earlier.oldest };
+            BucketState { log_start: start, objects: Some(TieredObjects { oldest, ..later }), ..*next }
+        } else {
+            return false;
+        };
+        true
     }
 }
 
-/// The cuts that can still become the recovery point of a snapshot.
-#[derive(Debug, Default)]
-pub struct Cuts {
-    /// Oldest first.
-    cuts: Vec<Cut>,
+/// A cut whose ends are noted, while the leaders upload its records.
+#[derive(Debug)]
+pub struct OpenCut {
+    time_ms: Timestamp,
+    image: Arc<Image>,
+    /// The partitions whose chain does not reach the cut yet, or whose leader has not confirmed it yet.
+    pending: BTreeMap<TopicIdPartition, NotedPartition>,
+    complete: BTreeMap<TopicIdPartition, NotedPartition>,
+    /// The topics that the cut leaves out.
+    removed: Vec<TopicId>,
     planted: Planted<PlantedBug>,
 }
 
-impl Cuts {
-    /// Begins a cut. `image` must contain all metadata that was committed before `time_ms`.
-    pub fn begin(&mut self, time_ms: Timestamp, image: &Image) {
-        let ends = image.topics().map(|topic| {
-            let ends = (0..topic.partitions.len() as i32).map(|partition| match topic.bucket_state(partition) {
-                // Such a partition has not accepted any record yet.
-                Some(state) if state.phase == BackupPhase::Restoring => state.tiered_end(),
-                _ => UNKNOWN_END,
-            });
-            (topic.id, ends.collect())
-        });
-        self.cuts.truncate(MAX_CUTS - 1);
-        self.cuts.push(Cut { time_ms, ends: ends.collect() });
-    }
-
-    /// Takes the log end from a leader that was asked after the newest cut began. The answer holds for the older cuts too.
-    pub fn add_log_end(&mut self, key: TopicIdPartition, log_end: Offset) {
-        for end in self.cuts.iter_mut().filter_map(|cut| cut.ends.get_mut(&key.topic)?.get_mut(key.partition as usize))
-        {
-            *end = log_end.min(*end);
-        }
-    }
-
-    /// Returns the time of the newest cut that `image` covers, and forgets the older cuts.
-    pub fn advance(&mut self, image: &Image) -> Option<Timestamp> {
-        if self.planted.has(PlantedBug::RecoveryPointUncovered) {
-            return self.cuts.last().map(|cut| cut.time_ms);
-        }
-        let covered = self.cuts.iter().rposition(|cut| cut.first_uncovered(image).is_none())?;
-        self.cuts.drain(..covered);
-        Some(self.cuts[0].time_ms)
-    }
-
-    /// Names a partition that holds the recovery point back, with the reason.
-    pub fn lagging(&self, image: &Image) -> Option<String> {
-        self.cuts.iter().find_map(|cut| cut.first_uncovered(image))
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use bytes::Bytes;
-    use odradek_metadata::Record;
-    use odradek_metadata::records::{PartitionRecord, TieredPartitionRecord, TopicRecord, TopicSettingRecord};
-    use odradek_model::{BucketState, LogStart, TieredPhase};
-    use uuid::Uuid;
-
-    use super::*;
-
-    const KEY: TopicIdPartition = TopicIdPartition { topic: TopicId(Uuid::from_bytes([1; 16])), partition: 0 };
-
-    /// A topic whose partitions have backups with these ends.
-    fn image(ends: &[Option<Offset>]) -> Image {
-        let id = Bytes::from_static(&[1; 16]);
-        let mut records: Vec<Record> =
-            vec![TopicRecord { id: id.clone(), name: "t".into(), ..TopicRecord::default() }.into()];
-        for (end, partition) in ends.iter().zip(0..) {
-            let record = PartitionRecord {
-                topic_id: id.clone(),
-                partition,
-                replicas: vec![0],
-                isr: vec![0],
-                leader: 0,
-                ..PartitionRecord::default()
-            };
-            records.push(record.into());
-            if let Some(log_start) = end.map(LogStart) {
-                let state = BucketState {
-                    phase: BucketPhase::Backup(BackupPhase::Uploading),
-                    generation: 2,
-                    version: 0,
-                    log_start,
-                    objects: None,
+impl OpenCut {
+    /// `first` is the metadata from before the first request for the cut, and `last` the metadata for its last stage.
+    ///
+    /// # Errors
+    /// Returns the reason if a partition was switched on or off in between.
+    pub fn new(
+        time_ms: Timestamp,
+        first: &Image,
+        last: Arc<Image>,
+        mut noted: BTreeMap<TopicIdPartition, NotedPartition>,
+    ) -> Result<Self, String> {
+        noted.retain(|key, _| last.partition(*key).is_some());
+        for topic in last.topics() {
+            for (key, state) in topic.bucket_states() {
+                let is_protected = flushed_end(topic, key.partition).is_some();
+                let is_unchanged = match noted.get(&key) {
+                    Some(noted) => is_protected && noted.state.phase.is_backup() == state.phase.is_backup(),
+                    // A new partition can only have records that are newer than the cut.
+                    None => !is_protected || (first.partition(key).is_none() && state.objects.is_none()),
                 };
-                records.push(TieredPartitionRecord::new(TopicIdPartition { partition, ..KEY }, &state).into());
+                if !is_unchanged {
+                    return Err(format!("{}: {SWITCHED}", partition_name(&last, key)));
+                }
             }
         }
-        Image::from_records(records, 70, 8, 9).unwrap()
+        // A chain that was committed before the leader was asked needs no confirmation.
+        let (complete, pending) = noted.into_iter().partition(|(_, noted)| noted.is_uploaded());
+        Ok(Self { time_ms, image: last, pending, complete, removed: Vec::new(), planted: Planted::default() })
     }
 
-    #[test]
-    fn a_cut_is_covered_only_while_the_chain_reaches_the_lowest_answer() {
-        let mut cuts = Cuts::default();
-        cuts.begin(1, &image(&[Some(0)]));
-        assert_eq!(cuts.advance(&image(&[Some(99)])), None);
-        cuts.add_log_end(KEY, 10);
-        cuts.begin(2, &image(&[Some(0)]));
-        cuts.add_log_end(KEY, 20);
-        assert!(
-            cuts.lagging(&image(&[Some(12)])).unwrap().starts_with("t-0: broker 0 has not uploaded offsets 12 to 19")
-        );
-        let points = [9, 10, 20, 0].map(|end| cuts.advance(&image(&[Some(end)])));
-        assert_eq!(points, [None, Some(1), Some(2), None]);
-        cuts.add_log_end(KEY, 5);
-        assert_eq!((cuts.advance(&image(&[Some(5)])), cuts.lagging(&image(&[Some(5)]))), (Some(2), None));
+    /// The partitions that need no upload, or no further one.
+    pub fn complete(&self) -> impl Iterator<Item = (&TopicIdPartition, &NotedPartition)> {
+        self.complete.iter()
     }
 
-    #[test]
-    fn only_new_deleted_and_unprotected_partitions_need_no_answer() {
-        let mut cuts = Cuts::default();
-        cuts.begin(1, &image(&[None]));
-        assert_eq!([Image::empty(), image(&[None])].map(|image| cuts.advance(&image)), [Some(1); 2]);
-        let mut protected = image(&[Some(0), None]);
-        assert_eq!(cuts.advance(&protected), None);
-        let (name, value) = ("remote.log.copy.disable".into(), Some("true".into()));
-        let opt_out = TopicSettingRecord { topic_id: Bytes::from_static(&[1; 16]), name, value };
-        protected.apply_mut(8, &opt_out.into()).unwrap();
-        assert_eq!(cuts.advance(&protected), Some(1));
-        cuts.add_log_end(KEY, 0);
-        assert_eq!(cuts.advance(&image(&[Some(0), Some(0)])), Some(1));
+    /// The partitions for which the cut waits.
+    pub fn pending(&self) -> impl Iterator<Item = (&TopicIdPartition, &NotedPartition)> {
+        self.pending.iter()
     }
 
-    #[test]
-    fn the_recovery_point_advances_although_uploads_lag_by_several_cuts() {
-        let mut cuts = Cuts::default();
-        for now in 5..100 {
-            // The offset of each record is the time of its append.
-            let image = image(&[Some(now - 5)]);
-            cuts.begin(now, &image);
-            cuts.add_log_end(KEY, now);
-            let age = now - cuts.advance(&image).unwrap_or(0);
-            assert!((5..=10).contains(&age) && cuts.cuts.len() <= MAX_CUTS, "{age} at {now}");
+    /// The partitions whose leaders have to confirm that compaction has kept the values of the cut.
+    pub fn unconfirmed(&self) -> impl Iterator<Item = (&TopicIdPartition, &NotedPartition)> {
+        let is_ignored = self.planted.has(PlantedBug::RecoveryPointUncovered);
+        self.pending.iter().filter(move |(_, noted)| noted.is_uploaded() || is_ignored)
+    }
+
+    /// Takes the confirmation for one of the [unconfirmed](Self::unconfirmed) partitions.
+    pub fn confirm(&mut self, key: TopicIdPartition) {
+        self.complete.extend(self.pending.remove_entry(&key));
+    }
+
+    /// Takes the states of newer metadata. `previous` is the last complete cut.
+    ///
+    /// # Errors
+    /// Returns the reason if the cut can no longer become complete.
+    pub fn observe(&mut self, image: &Image, previous: Option<&Cut>) -> Result<(), String> {
+        let keeps_start = !self.planted.has(PlantedBug::CutFollowsLogStart);
+        for (&key, noted) in &mut self.pending {
+            let reason = match image.topic_by_id(key.topic).zip(image.partition(key)) {
+                // A user who goes back to this moment expects the topic. But short-lived topics must not prevent all cuts.
+                None if previous.is_some_and(|cut| cut.image.topic_by_id(key.topic).is_some()) => {
+                    "its topic was deleted before the upload"
+                }
+                None => {
+                    self.removed.extend((self.removed.last() != Some(&key.topic)).then_some(key.topic));
+                    continue;
+                }
+                Some((_, partition)) if partition.leader_epoch != noted.leader_epoch => {
+                    "its leader has changed before the upload"
+                }
+                Some(_) if noted.is_uploaded() => continue,
+                Some((topic, _)) => {
+                    let state = flushed_end(topic, key.partition).and(topic.bucket_state(key.partition));
+                    let state = state.filter(|state| state.phase.is_backup() == noted.state.phase.is_backup());
+                    if !keeps_start {
+                        noted.start = state.map_or(noted.start, |state| state.log_start.max(noted.start));
+                    }
+                    match state {
+                        None => SWITCHED,
+                        Some(state) if noted.follow(state) => continue,
+                        Some(_) => {
+                            "retention or a trim has deleted records before their upload; keep them longer, or exclude \
+                             the topic with remote.log.copy.disable=true"
+                        }
+                    }
+                }
+            };
+            return Err(format!("{}: {reason}", partition_name(&self.image, key)));
         }
+        self.pending.retain(|key, _| image.partition(*key).is_some());
+        Ok(())
     }
 
-    #[test]
-    fn positions_are_flushed_before_records_and_schemas_after_them() {
-        let stages = ["__consumer_offsets", SHARE_STATE_TOPIC, "orders", "_schemas"]
-            .map(|topic| FlushStage::of(topic, BucketPhase::Backup(BackupPhase::Uploading)));
-        assert!(stages.is_sorted_by(|earlier, later| earlier < later));
-        assert_eq!(FlushStage::of("connect-offsets", BucketPhase::Backup(BackupPhase::Uploading)), FlushStage::Offsets);
-        assert_eq!(FlushStage::of("carbon-offsets", BucketPhase::Tiered(TieredPhase::Active)), FlushStage::Records);
+    /// Names a partition for which the cut waits, with the reason. `None` if the cut is complete.
+    pub fn lagging(&self) -> Option<String> {
+        let uploading = self.pending.iter().find(|(_, noted)| !noted.is_uploaded());
+        let (key, NotedPartition { leader, state, end, .. }) = uploading.or(self.pending.first_key_value())?;
+        let reason = if state.tiered_end() < end.end {
+            format!(
+                "broker {leader} has not uploaded offsets {} to {}; look for an open transaction, and for slow or \
+                 blocked uploads",
+                state.tiered_end(),
+                end.end - 1
+            )
+        } else {
+            format!("its leader, broker {leader}, has not confirmed its upload")
+        };
+        Some(format!("{}: {reason}", partition_name(&self.image, *key)))
+    }
+
+    /// The complete cut. Takes time in proportion to the number of partitions.
+    ///
+    /// # Panics
+    /// If the cut still [waits](Self::lagging) for a partition.
+    pub fn finish(self) -> Cut {
+        assert!(self.pending.is_empty(), "a cut is finished only after all its uploads");
+        let (mut image, mut ends) = (Arc::unwrap_or_clone(self.image), BTreeMap::new());
+        let mut records: Vec<Record> = Vec::new();
+        for (key, NotedPartition { mut state, end, .. }) in self.complete {
+            state.objects = state.objects.filter(|_| end.end > state.log_start.0);
+            if state.objects.is_some() && end.stable < state.tiered_end() && !self.removed.contains(&key.topic) {
+                ends.insert(key, CutEnd { end: end.end.min(state.tiered_end()), ..end });
+            }
+            if image.bucket_state(key).is_none_or(|known| **known != state) {
+                records.push(TieredPartitionRecord::new(key, &state).into());
+            }
+        }
+        let remove = |id: &TopicId| RemoveTopicRecord { id: Bytes::copy_from_slice(id.0.as_bytes()) }.into();
+        records.extend(self.removed.iter().map(remove));
+        for record in records {
+            image.apply_mut(image.epoch(), &record).expect("the states are valid, and their partitions exist");
+        }
+        Cut { time_ms: self.time_ms, image: Arc::new(image), ends }
     }
 }
+
+const SWITCHED: &str = "its uploads were switched on or off meanwhile";
+
+#[cfg(test)]
+mod tests;

@@ -7,17 +7,27 @@
 //!  8 format version u32, feature level u32
 //! 16 number u64, id u64, time i64
 //! 40 end offset i64, controller epoch i64, highest broker epoch i64
-//! 64 recovery point i64 (0 if unknown), flags u64 (1 during a bucket conflict)
-//! 80 records of the metadata log, up to the end
+//! 64 recovery point i64 (0 if unknown), flags u64 (1 during a bucket conflict, 2 with backups, 4 with a cut)
+//! 80 with a cut: its size u64, and then
+//!       end offset i64, controller epoch i64, highest broker epoch i64
+//!       number of ends u64, each with topic id, partition i32, end i64 and last stable offset i64
+//!       records of the cut's metadata
+//!    records of the newest metadata, up to the end
 //! ```
 //!
 //! The first twelve bytes mean the same in all formats, so that each version can tell another format from damage.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use bytes::{Buf, BufMut, Bytes};
 use crc_fast::CrcAlgorithm;
 use odradek_metadata::records::RecordBody;
 use odradek_metadata::{Image, MAX_METADATA_BYTES, Record, SUPPORTED_FEATURE_LEVEL};
-use odradek_model::{BrokerId, FORMAT_VERSION, SnapshotName, Timestamp, check_format};
+use odradek_model::{BrokerId, FORMAT_VERSION, SnapshotName, Timestamp, TopicId, TopicIdPartition, check_format};
+use uuid::Uuid;
+
+use super::cuts::{Cut, CutEnd};
 
 const MAGIC: [u8; 4] = *b"ODTS";
 const CHECKED_FROM: usize = 8;
@@ -25,6 +35,10 @@ const CHECKED_FROM: usize = 8;
 const END_OFFSET_AT: usize = 40;
 const RECOVERY_POINT_AT: usize = 64;
 const CONFLICT_FLAG: u64 = 1;
+const BACKUP_FLAG: u64 = 2;
+const CUT_FLAG: u64 = 4;
+const CUT_END_BYTES: usize = 36;
+const TRUNCATED_CUT: &str = "its cut is truncated";
 const NO_HEADER: &str = "it does not begin with the header of a metadata snapshot";
 
 /// The size of the header.
@@ -39,25 +53,40 @@ pub struct SnapshotHeader {
     pub feature_level: u32,
     /// When the controller took the snapshot.
     pub created_ms: Timestamp,
-    /// A restore brings back all records of protected topics that were acknowledged before this time.
+    /// The time of the cut. It contains all records of protected topics that were acknowledged before this time.
     pub recovery_point_ms: Option<Timestamp>,
     /// Whether the cluster had a bucket conflict.
     pub has_conflict: bool,
+    /// Whether the snapshot contains a cut.
+    pub kind: SnapshotKind,
 }
 
-/// The size of the largest snapshot that a broker reads. A snapshot is about as large as the metadata that the broker can
-/// hold, plus the registrations and the ids of deleted topics, which that limit does not count.
+/// What a snapshot contains besides the newest metadata.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub enum SnapshotKind {
+    /// The cluster had no backups, so it took no cuts.
+    #[default]
+    WithoutBackups,
+    /// The cluster had backups, but its controller had no complete cut. An earlier snapshot may contain one.
+    WithoutCut,
+    /// The controller's latest cut.
+    WithCut,
+}
+
+/// The size of the largest snapshot that a broker reads. The newest metadata and the cut are each about as large as the
+/// metadata that the broker can hold, plus the registrations and the ids of deleted topics, which that limit does not count.
 pub fn max_snapshot_bytes(image: &Image, broker: BrokerId) -> u64 {
     let capacity = image.broker(broker).map(|broker| u64::from(broker.capacity.max_metadata_bytes));
-    capacity.filter(|bytes| *bytes > 0).unwrap_or(MAX_METADATA_BYTES as u64).max(image.size() as u64) + (4 << 20)
+    2 * (capacity.filter(|bytes| *bytes > 0).unwrap_or(MAX_METADATA_BYTES as u64).max(image.size() as u64) + (4 << 20))
 }
 
-/// Encodes all metadata of the cluster.
+/// Encodes all metadata of the cluster, and its latest cut if it has one.
 pub fn encode_snapshot(
     image: &Image,
     name: SnapshotName,
     now_ms: Timestamp,
-    recovery_point_ms: Option<Timestamp>,
+    has_backups: bool,
+    cut: Option<&Cut>,
 ) -> Bytes {
     let mut bytes = MAGIC.to_vec();
     bytes.put_u32(0);
@@ -65,11 +94,18 @@ pub fn encode_snapshot(
     bytes.put_u32(image.feature_level());
     bytes.put_u64(name.number);
     bytes.put_u64(name.id);
-    for number in [now_ms, image.end_offset(), image.epoch(), image.highest_broker_epoch()] {
-        bytes.put_i64(number);
+    bytes.put_i64(now_ms);
+    put_position(&mut bytes, image);
+    bytes.put_i64(cut.map_or(0, |cut| cut.time_ms));
+    let flags =
+        [(image.bucket_conflict().is_some(), CONFLICT_FLAG), (has_backups, BACKUP_FLAG), (cut.is_some(), CUT_FLAG)];
+    bytes.put_u64(flags.iter().filter(|(is_set, _)| *is_set).map(|(_, flag)| flag).sum());
+    if let Some(cut) = cut {
+        bytes.put_u64(0);
+        put_cut(&mut bytes, cut);
+        let size = (bytes.len() - SNAPSHOT_HEADER_BYTES - 8) as u64;
+        bytes[SNAPSHOT_HEADER_BYTES..][..8].copy_from_slice(&size.to_be_bytes());
     }
-    bytes.put_i64(recovery_point_ms.unwrap_or(0));
-    bytes.put_u64(if image.bucket_conflict().is_some() { CONFLICT_FLAG } else { 0 });
     for record in image.to_records() {
         record.encode(&mut bytes);
     }
@@ -78,19 +114,78 @@ pub fn encode_snapshot(
     Bytes::from(bytes)
 }
 
-/// The metadata in a snapshot.
+fn put_position(bytes: &mut Vec<u8>, image: &Image) {
+    for number in [image.end_offset(), image.epoch(), image.highest_broker_epoch()] {
+        bytes.put_i64(number);
+    }
+}
+
+fn put_cut(bytes: &mut Vec<u8>, cut: &Cut) {
+    put_position(bytes, &cut.image);
+    bytes.put_u64(cut.ends.len() as u64);
+    for (key, CutEnd { end, stable }) in &cut.ends {
+        bytes.put_slice(key.topic.0.as_bytes());
+        bytes.put_i32(key.partition);
+        bytes.put_i64(*end);
+        bytes.put_i64(*stable);
+    }
+    for record in cut.image.to_records() {
+        record.encode(bytes);
+    }
+}
+
+/// The newest metadata in a snapshot.
 ///
 /// # Errors
 /// Returns the reason if the snapshot is damaged, or was written by another version.
 pub fn decode_snapshot(bytes: &[u8]) -> Result<Image, String> {
+    let (_, _, records) = split_checked(bytes)?;
+    decode_image(&bytes[END_OFFSET_AT..], records)
+}
+
+/// The cut in a snapshot, if it has one.
+///
+/// # Errors
+/// Returns the reason if the snapshot is damaged, or was written by another version.
+pub fn decode_cut(bytes: &[u8]) -> Result<Option<Cut>, String> {
+    let (header, section, _) = split_checked(bytes)?;
+    if header.kind != SnapshotKind::WithCut {
+        return Ok(None);
+    }
+    let (position, mut rest) = section.split_at_checked(24).ok_or(TRUNCATED_CUT)?;
+    let count = usize::try_from(rest.try_get_u64().map_err(|_| TRUNCATED_CUT)?).unwrap_or(usize::MAX);
+    let (entries, records) = rest.split_at_checked(count.saturating_mul(CUT_END_BYTES)).ok_or(TRUNCATED_CUT)?;
+    let (image, mut ends) = (decode_image(position, records)?, BTreeMap::new());
+    for mut entry in entries.chunks_exact(CUT_END_BYTES) {
+        let key = TopicIdPartition { topic: TopicId(Uuid::from_u128(entry.get_u128())), partition: entry.get_i32() };
+        let (end, stable) = (entry.get_i64(), entry.get_i64());
+        let state = image.bucket_state(key).filter(|state| state.log_start.0 < end && end <= state.tiered_end());
+        if state.is_none() || !(0..=end).contains(&stable) {
+            return Err(format!(
+                "its cut ends outside the objects of partition {} of topic {}",
+                key.partition, key.topic
+            ));
+        }
+        ends.insert(key, CutEnd { end, stable });
+    }
+    Ok(Some(Cut { time_ms: header.recovery_point_ms.unwrap_or(0), image: Arc::new(image), ends }))
+}
+
+/// Verifies the checksum, and returns the header, the cut and the records of the newest metadata.
+fn split_checked(bytes: &[u8]) -> Result<(SnapshotHeader, &[u8], &[u8]), String> {
     if !bytes.starts_with(&MAGIC) {
         return Err(NO_HEADER.to_owned());
     }
     if snapshot_format(bytes).is_none() {
         return Err("its checksum is wrong".to_owned());
     }
-    let (_, mut rest) = split_header(bytes)?;
-    let mut numbers = &bytes[END_OFFSET_AT..];
+    let (header, mut rest) = split_header(bytes)?;
+    let size = if header.kind == SnapshotKind::WithCut { rest.try_get_u64().map_err(|_| TRUNCATED_CUT)? } else { 0 };
+    let (cut, records) = rest.split_at_checked(usize::try_from(size).unwrap_or(usize::MAX)).ok_or(TRUNCATED_CUT)?;
+    Ok((header, cut, records))
+}
+
+fn decode_image(mut numbers: &[u8], mut rest: &[u8]) -> Result<Image, String> {
     let (end_offset, epoch, highest_broker_epoch) = (numbers.get_i64(), numbers.get_i64(), numbers.get_i64());
     // Records are applied one by one, since a list of them could be a hundred times as large as their bytes.
     let mut failure = None;
@@ -132,7 +227,12 @@ fn split_header(bytes: &[u8]) -> Result<(SnapshotHeader, &[u8]), String> {
     rest = &bytes[RECOVERY_POINT_AT..];
     let (point_ms, flags) = (rest.get_i64(), rest.get_u64());
     let (recovery_point_ms, has_conflict) = ((point_ms > 0).then_some(point_ms), flags & CONFLICT_FLAG != 0);
-    Ok((SnapshotHeader { name, feature_level: level, created_ms, recovery_point_ms, has_conflict }, rest))
+    let kind = match (flags & CUT_FLAG != 0, flags & BACKUP_FLAG != 0) {
+        (true, _) => SnapshotKind::WithCut,
+        (false, true) => SnapshotKind::WithoutCut,
+        (false, false) => SnapshotKind::WithoutBackups,
+    };
+    Ok((SnapshotHeader { name, feature_level: level, created_ms, recovery_point_ms, has_conflict, kind }, rest))
 }
 
 fn next_record(rest: &mut &[u8]) -> Result<Option<Record>, String> {

@@ -83,7 +83,7 @@ fn examine(name: ObjectName) -> ScanStep {
 
 #[test]
 fn a_snapshot_keeps_the_image_and_shows_any_damage() {
-    let bytes = encode_snapshot(&image(15), SNAPSHOT, 7, None);
+    let bytes = encode_snapshot(&image(15), SNAPSHOT, 7, false, None);
     let decoded = decode_snapshot(&bytes).expect("intact");
     assert_eq!(decoded.to_records(), image(15).to_records());
     assert_eq!((decoded.end_offset(), decoded.epoch(), decoded.highest_broker_epoch()), (70, 8, 9));
@@ -100,6 +100,22 @@ fn a_snapshot_keeps_the_image_and_shows_any_damage() {
 }
 
 #[test]
+fn a_snapshot_keeps_its_cut_beside_the_newest_metadata() {
+    let (older, newest) = (image(5), image(15));
+    let key = older.topics().flat_map(|topic| topic.bucket_states()).next().unwrap().0;
+    let encode = |end| {
+        let cut = Cut { time_ms: 6, image: older.clone().into(), ends: [(key, CutEnd { end, stable: 3 })].into() };
+        encode_snapshot(&newest, SNAPSHOT, 7, true, Some(&cut))
+    };
+    let cut = decode_cut(&encode(12)).unwrap().unwrap();
+    assert_eq!((cut.time_ms, cut.ends[&key]), (6, CutEnd { end: 12, stable: 3 }));
+    assert_eq!(cut.image.to_records(), older.to_records());
+    assert_eq!(decode_snapshot(&encode(12)).unwrap().to_records(), newest.to_records());
+    assert!([5, 1000].iter().all(|end| decode_cut(&encode(*end)).is_err_and(|reason| reason.contains("outside"))));
+    assert!(decode_cut(&encode_snapshot(&newest, SNAPSHOT, 7, true, None)).unwrap().is_none());
+}
+
+#[test]
 fn the_header_contains_the_recovery_point_and_the_conflict() {
     let mut records = bootstrap(&Image::empty(), &ClusterId::new("c").unwrap());
     for (recovery_point_ms, has_conflict) in [(Some(6), false), (None, true)] {
@@ -109,9 +125,12 @@ fn the_header_contains_the_recovery_point_and_the_conflict() {
             );
         }
         let image = Image::from_records(records.clone(), 70, 8, 9).unwrap();
-        let bytes = encode_snapshot(&image, SNAPSHOT, 7, recovery_point_ms);
+        let cut = recovery_point_ms.map(|time_ms| Cut { time_ms, image: image.clone().into(), ends: [].into() });
+        let bytes = encode_snapshot(&image, SNAPSHOT, 7, true, cut.as_ref());
+        let kind = if cut.is_some() { SnapshotKind::WithCut } else { SnapshotKind::WithoutCut };
         let feature_level = image.feature_level();
-        let header = SnapshotHeader { name: SNAPSHOT, feature_level, created_ms: 7, recovery_point_ms, has_conflict };
+        let header =
+            SnapshotHeader { name: SNAPSHOT, feature_level, created_ms: 7, recovery_point_ms, has_conflict, kind };
         assert_eq!(decode_snapshot_header(&bytes[..SNAPSHOT_HEADER_BYTES]), Ok(header));
         assert_eq!(decode_snapshot(&bytes).unwrap().to_records(), image.to_records());
         assert!((0..SNAPSHOT_HEADER_BYTES).all(|end| decode_snapshot_header(&bytes[..end]).is_err()));

@@ -6,7 +6,7 @@
 use std::ops::Range;
 
 use bytes::Bytes;
-use odradek_model::{ObjectEntry, ObjectName, Offset, TopicIdPartition};
+use odradek_model::{BucketState, ObjectEntry, ObjectName, Offset, TopicIdPartition};
 use odradek_tiering::keys::{ParsedKey, object_key, partition_prefix, substitute_prefix};
 use odradek_tiering::substitute::SUBSTITUTE_EPOCH;
 
@@ -188,9 +188,13 @@ impl Walk<'_> {
 
     /// Stores the approval for each hole in the target's lists. A damaged object may have been the proof for earlier ones, and the
     /// target lacks it. But the target has only received objects that were proven or approved in the source.
-    pub(super) async fn approve_copies(&self, partition: &PartitionChain) -> Result<(), RemoteError> {
+    pub(super) async fn approve_copies(
+        &self,
+        partition: &PartitionChain,
+        state: &BucketState,
+    ) -> Result<(), RemoteError> {
         let Some(target) = self.target else { return Ok(()) };
-        let (bucket, key, state) = (target.bucket, target.key(partition.key), &*partition.state);
+        let (bucket, key) = (target.bucket, target.key(partition.key));
         let mut offset = state.log_start.0;
         while offset < state.tiered_end() {
             let end = match bucket.with_retries(|| chain::look_up(bucket, key, state, offset)).await? {

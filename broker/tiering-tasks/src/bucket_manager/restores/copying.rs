@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 //! The first stage of a restore, which checks and copies the objects. It creates no topic before all of them are copied.
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use odradek_metadata::records::{TieredClusterRecord, TieredPartitionRecord};
@@ -9,7 +10,7 @@ use odradek_metadata::{
 use odradek_model::{MANAGED_REPLICATION_FACTOR, MANAGED_TOPICS, SnapshotName, TopicId, TopicIdPartition};
 use odradek_platform::threads::on_blocking_thread;
 use odradek_tiering::PlantedBug;
-use odradek_tiering::bucket_manager::encode_snapshot;
+use odradek_tiering::bucket_manager::{Cut, SnapshotKind, encode_snapshot};
 use odradek_tiering::keys::{SNAPSHOT_PREFIX, snapshot_key, topic_prefix};
 use tracing::{info, warn};
 
@@ -54,7 +55,7 @@ pub(super) async fn copy_cluster(manager: &BucketManager) -> Result<(), ManagerE
 
     let transfer = source.copy_url.as_ref().map_or(Transfer::Upload, Transfer::Copy);
     let target = Target { bucket: &parts.bucket, transfer, accepts_loss: source.choice.accepts_loss };
-    let chains = PartitionChain::all_in(&backup.snapshot.image);
+    let chains = PartitionChain::all_in(&backup.snapshot);
     let replicas: Vec<_> = chains.iter().map(|chain| wanted_replicas(&backup.snapshot.image, chain)).collect();
     if let Some(shortage) = find_shortage(parts, target, &chains, &replicas).await? {
         return Err(ManagerError::Other(shortage));
@@ -96,7 +97,8 @@ async fn upload_plan(
     outcome: &WalkOutcome,
 ) -> Result<SnapshotName, ManagerError> {
     let parts = &manager.parts;
-    let (recovery_point_ms, mut image) = (snapshot.info.recovery_point_ms, Arc::unwrap_or_clone(snapshot.image));
+    let time_ms = snapshot.info.recovery_point_ms.filter(|_| snapshot.info.kind == SnapshotKind::WithCut);
+    let mut image = Arc::unwrap_or_clone(snapshot.image);
     let mut changes: Vec<Record> =
         outcome.shortened.iter().map(|(key, state)| TieredPartitionRecord::new(*key, state).into()).collect();
     changes.extend(image.restore_file_defaults(&parts.settings.topic_defaults));
@@ -114,7 +116,10 @@ async fn upload_plan(
     let encode = move || {
         let epoch = image.epoch();
         let applied = changes.iter().try_for_each(|record| image.apply_mut(epoch, record));
-        applied.map(|()| encode_snapshot(&image, name, now_ms, recovery_point_ms))
+        // The copied chains end at the source's cut, so the plan is a cut too.
+        let image = Arc::new(image);
+        let cut = time_ms.map(|time_ms| Cut { time_ms, image: Arc::clone(&image), ends: BTreeMap::new() });
+        applied.map(|()| encode_snapshot(&image, name, now_ms, cut.is_some(), cut.as_ref()))
     };
     let bytes = on_blocking_thread(encode).await.map_err(|error| {
         ManagerError::Other(format!("the snapshot contradicts its objects: {error}; specify another snapshot"))
@@ -140,7 +145,7 @@ pub(super) async fn copy_topic(manager: &BucketManager, id: TopicId) -> Result<(
     let mut chains = Vec::new();
     for (state, partition) in kept.states.iter().zip(0..) {
         let key = TopicIdPartition { topic: restore.deleted, partition };
-        chains.push(PartitionChain { topic: name.clone(), key, state: Arc::new(*state) });
+        chains.push(PartitionChain { topic: name.clone(), key, state: Arc::new(*state), cut: None });
     }
     let target = Target { bucket: &parts.bucket, transfer: Transfer::Rebind(id), accepts_loss: restore.accepts_loss };
     let replicas = vec![kept.replication_factor as usize; chains.len()];

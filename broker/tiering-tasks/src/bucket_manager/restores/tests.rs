@@ -32,10 +32,11 @@ struct Brokers {
 }
 
 impl Steps for Brokers {
-    fn ask<'a>(
+    fn ask_about_cut<'a>(
         &'a self,
         broker: BrokerId,
         kind: i8,
+        _cut_id: i64,
         keys: &'a [(TopicIdPartition, LeaderEpoch)],
     ) -> Pin<Box<dyn Future<Output = Result<BackupStepResponse, String>> + Send + 'a>> {
         Box::pin(std::future::ready(Ok(BackupStepResponse {

@@ -1,27 +1,35 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Flushes, the recovery point, and the deletion of backups and of kept topics.
+//! Cuts, the recovery point, and the deletion of backups and of kept topics.
 use odradek_model::{BackupPhase, BucketPhase, LeaderEpoch, TieredPhase};
 use odradek_tiering::bucket_manager::decode_snapshot_header;
-use odradek_wire::private::BackupStepResponse;
+use odradek_wire::private::{BackupStepRequest, BackupStepResponse};
 
 use super::*;
 
 /// Brokers that report the same log end for every partition.
 #[derive(Debug, Default)]
 pub(super) struct Leaders {
-    log_end: Mutex<Offset>,
-    asked: Mutex<Vec<(TopicIdPartition, LeaderEpoch)>>,
+    pub(super) log_end: Mutex<Offset>,
+    /// The step that fails, if any.
+    broken: Mutex<Option<i8>>,
+    asked: Mutex<Vec<(i8, TopicIdPartition)>>,
 }
 
 impl Steps for Leaders {
-    fn ask<'a>(
+    fn ask_about_cut<'a>(
         &'a self,
         _broker: BrokerId,
-        _kind: i8,
+        kind: i8,
+        _cut_id: i64,
         keys: &'a [(TopicIdPartition, LeaderEpoch)],
     ) -> Pin<Box<dyn Future<Output = Result<BackupStepResponse, String>> + Send + 'a>> {
-        self.asked.lock().extend_from_slice(keys);
-        let results = vec![*self.log_end.lock(); keys.len()];
+        self.asked.lock().extend(keys.iter().map(|(key, _)| (kind, *key)));
+        let result = match kind {
+            _ if *self.broken.lock() == Some(kind) => BackupStepRequest::BROKEN,
+            BackupStepRequest::FLUSH | BackupStepRequest::NOTE_ENDS => *self.log_end.lock(),
+            _ => 0,
+        };
+        let results = vec![result; keys.len()];
         Box::pin(std::future::ready(Ok(BackupStepResponse { results, ..BackupStepResponse::default() })))
     }
 }
@@ -64,6 +72,10 @@ impl Test {
         **self.image.bucket_state(self.key).unwrap()
     }
 
+    fn unprotected(&self) -> Vec<String> {
+        self.manager.backup_status().unwrap().unprotected_topics(&self.image).map(ToString::to_string).collect()
+    }
+
     /// The recovery point, on which the status and the newest snapshot have to agree.
     fn recovery_point(&self) -> Option<Timestamp> {
         let newest = self.store.objects().into_keys().rfind(|key| key.starts_with("c/snapshots/")).unwrap();
@@ -74,39 +86,74 @@ impl Test {
 }
 
 #[tokio::test(start_paused = true)]
-async fn snapshots_go_on_while_a_partition_holds_the_recovery_point_back() {
+async fn snapshots_go_on_with_the_last_cut_while_a_partition_holds_the_next_one_back() {
     let mut test = Test::backup(-1);
     test.run_for(29).await;
     assert_eq!((test.recovery_point(), test.manager.backup_status().unwrap().age_ms), (None, 29_000));
+    assert_eq!(test.unprotected(), ["t"]);
     *test.leaders.log_end.lock() = 30;
-    test.run_for(10).await;
-    assert_eq!(test.recovery_point(), Some(30_000));
+    test.run_for(30).await;
+    assert!(test.recovery_point() >= Some(29_000) && test.unprotected().is_empty());
 
     *test.leaders.log_end.lock() = 40;
     test.run_for(30).await;
-    assert_eq!(test.recovery_point(), Some(30_000));
+    let held_back = test.recovery_point();
+    test.run_for(60).await;
+    assert!(held_back.is_some() && test.recovery_point() == held_back);
     assert!(test.manager.backup_status().unwrap().lagging.unwrap().contains("offsets 30 to 39"));
-    assert!(test.manager.status().snapshot_age_ms < 10_000);
+    assert!(test.manager.status().snapshot_age_ms < 15_000);
     test.commit(0, 40);
-    test.run_for(10).await;
-    assert_eq!((test.recovery_point(), test.manager.backup_status().unwrap().lagging), (Some(70_000), None));
+    test.run_for(30).await;
+    assert!(test.recovery_point() >= Some(119_000) && test.manager.backup_status().unwrap().lagging.is_none());
     test.set_controller(false);
     assert_eq!(test.manager.backup_status(), None);
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_stage_waits_for_the_previous_one_and_only_a_new_leader_is_asked_again() {
-    let mut test = Test::backup(40);
-    let [schemas, offsets] = ["_schemas", "connect-offsets"].map(|name| test.create_topic(name));
+async fn the_ends_are_noted_stage_by_stage_while_commits_wait() {
+    use BackupStepRequest as Step;
+    let mut test = Test::backup(0);
+    let [schemas, offsets, journal] =
+        ["_schemas", "connect-offsets", TRANSACTIONS_TOPIC].map(|name| test.create_topic(name));
     test.set_default("remote.log.snapshot.interval.ms", "80000");
-    test.run_for(15).await;
-    assert_eq!(*test.leaders.asked.lock(), [(offsets, 0)]);
-    test.run_for(15).await;
-    test.elect(test.key, 2);
-    test.run_for(2).await;
-    test.commit(0, 40);
-    test.run_for(2).await;
-    assert_eq!(*test.leaders.asked.lock(), [(offsets, 0), (test.key, 1), (test.key, 2), (schemas, 0)]);
+    test.run_for(20).await;
+    let mut asked = test.leaders.asked.lock().clone();
+    asked.dedup_by(|later, earlier| later.0 == earlier.0 && later.0 != Step::NOTE_ENDS);
+    let kinds: Vec<_> = asked.iter().map(|(kind, _)| *kind).collect();
+    assert_eq!((kinds[0], &kinds[6..]), (Step::HOLD_RECORDS, &[Step::RELEASE_RECORDS][..]));
+    let noted = [offsets, test.key, schemas].map(|key| (Step::NOTE_ENDS, key));
+    assert_eq!(
+        asked[1..6],
+        [&[(Step::HOLD_COMMITS, journal)][..], &noted, &[(Step::RELEASE_COMMITS, journal)]].concat()
+    );
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_broken_hold_gives_no_cut_and_the_status_says_why() {
+    for (step, reason) in [
+        (BackupStepRequest::HOLD_COMMITS, "__transaction_state-0: on broker 0"),
+        (BackupStepRequest::RELEASE_COMMITS, "commits on broker 0 could not wait"),
+    ] {
+        let mut test = Test::backup(30);
+        test.create_topic(TRANSACTIONS_TOPIC);
+        *test.leaders.broken.lock() = Some(step);
+        test.run_for(60).await;
+        assert_eq!(test.recovery_point(), None);
+        assert!(test.manager.backup_status().unwrap().lagging.unwrap().starts_with(reason));
+        assert!(test.leaders.asked.lock().contains(&(BackupStepRequest::FLUSH, test.key)));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_objects_of_the_last_cut_stay_until_there_is_a_newer_one() {
+    let mut test = Test::backup(30);
+    test.set_default(odradek_model::BACKUP_HISTORY, "0");
+    test.run_for(30).await;
+    *test.leaders.broken.lock() = Some(BackupStepRequest::HOLD_RECORDS);
+    test.run_for(30).await;
+    test.commit(20, 30);
+    test.run_for(3 * DELAY).await;
+    assert_eq!(test.stored_bases(), [0, 10, 20, 30]);
 }
 
 #[tokio::test(start_paused = true)]
@@ -129,7 +176,7 @@ async fn a_cluster_without_topics_has_a_snapshot_and_its_first_topic_causes_the_
     // A snapshot stores an unknown recovery point as 0, which is where this clock begins.
     tokio::time::sleep(Duration::from_secs(1)).await;
     test.run_for(20).await;
-    assert_eq!(test.recovery_point(), Some(1000));
+    assert_eq!(test.recovery_point(), Some(2000));
     test.key = test.create_topic("first");
     test.run_for(10).await;
     assert_eq!(test.state().phase, BucketPhase::Backup(BackupPhase::Uploading));

@@ -80,6 +80,7 @@ async fn run_slow_partition(phase: BucketPhase, interval_s: u64, uploads: i64, m
         let objects = Some(TieredObjects { head, oldest, ..TieredObjects::default() });
         let state = BucketState { phase, generation: 2, version: base + 100, log_start: LogStart(0), objects };
         test.apply(&[TieredPartitionRecord::new(test.key, &state).into()]);
+        *test.leaders.log_end.lock() = base + 1;
         // The bucket manager is idle between two snapshots, so most of that time can pass in one step.
         for _ in 0..interval_s / 300 {
             test.run_for(10).await;
