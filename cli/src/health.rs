@@ -4,7 +4,7 @@ use std::fmt::Write as _;
 use std::process::ExitCode;
 
 use clap::Args;
-use odradek_admin::overview::{Backup, BrokerState, Health, Problem, Survey};
+use odradek_admin::overview::{Backup, BackupHistory, BrokerState, Health, Problem, Survey};
 use odradek_admin::position::now_ms;
 
 use crate::connection::ClusterOptions;
@@ -58,7 +58,7 @@ fn text(health: &Health) -> String {
     text + &problems_text(&health.problems) + &output::notes(&health.missing)
 }
 
-/// A paragraph with the recovery point and the unprotected topics.
+/// A paragraph with the recovery point, the unprotected topics and the history.
 pub(crate) fn backup_text(backup: Option<&Backup>) -> String {
     let Some(backup) = backup else {
         return "\nBackup: unknown, since the active controller has not reported it\n".to_owned();
@@ -77,7 +77,20 @@ pub(crate) fn backup_text(backup: Option<&Backup>) -> String {
         let _ = writeln!(text, "  Held back by: {}", escaped(lagging));
     }
     let _ = writeln!(text, "  Unprotected topics: {}", escaped(&backup.unprotected_summary()));
+    if let Some(history) = backup.history {
+        let _ = writeln!(text, "  History: {}", history_text(history));
+    } else if backup.enabled {
+        text.push_str("  History: none, so only the recovery point can be restored\n");
+    }
     text
+}
+
+fn history_text(history: BackupHistory) -> String {
+    let oldest = history.oldest_point_ms.map_or_else(|| "not known yet".to_owned(), output::time);
+    let cost =
+        history.bytes.map_or_else(|| "an unknown size".to_owned(), |bytes| format!("about {}", output::size(bytes)));
+    let (length, snapshots) = (history.length_summary(), count(history.snapshots, "snapshot"));
+    format!("{length}, with {snapshots} and {cost} of older objects\n  Oldest moment that can be restored: {oldest}")
 }
 
 /// A paragraph for each problem, which ends with the next step.
@@ -120,10 +133,19 @@ mod tests {
             lagging: Some("orders-0 has no leader".to_owned()),
             unprotected_topic_count: 1,
             unprotected_topics: vec!["clicks".to_owned()],
+            history: Some(BackupHistory {
+                length_ms: 86_400_000,
+                sparse_length_ms: None,
+                oldest_point_ms: Some(500),
+                snapshots: 288,
+                bytes: Some(1536),
+            }),
         });
         let expected = "Backup: the recovery point is 1970-01-01T00:00:01Z (3m ago)
   Held back by: orders-0 has no leader
-  Unprotected topics: clicks\n";
+  Unprotected topics: clicks
+  History: 1 d, with 288 snapshots and about 1.5 KiB of older objects
+  Oldest moment that can be restored: 1970-01-01T00:00:00Z\n";
         assert!(text(&health).ends_with(expected), "{}", text(&health));
     }
 }

@@ -64,7 +64,7 @@ enum Command {
     /// Try everything that the brokers need from a bucket and its credentials. Needs no broker.
     #[command(after_help = check::EXAMPLES)]
     Check(Box<check::Arguments>),
-    /// Show whether the brokers can use the object store, what each tiered topic has uploaded, and the recovery point.
+    /// Show the backup with its history, whether the brokers can use the object store, and what each tiered topic has uploaded.
     #[command(after_help = STATUS_EXAMPLES)]
     Status,
     /// End a bucket conflict by adopting the content of the bucket. This can discard records.
@@ -115,13 +115,17 @@ fn text(status: &Status) -> String {
         topics_table(&status.topics)
     } else if status.brokers.iter().any(|broker| broker.store == StoreState::NotConfigured) {
         "Brokers report no object store. On Kubernetes, set spec.tieredStorage of the Cluster.\n".to_owned()
+    } else if status.backup.as_ref().is_none_or(|backup| backup.enabled) {
+        // A backup needs no tiered topic, so the advice below would mislead.
+        "Found no tiered topic.\n".to_owned()
     } else {
         "Found no tiered topic. Switch one on with `odradek topic alter TOPIC --set remote.storage.enable=true`.\n"
             .to_owned()
     };
     let lacks_store = status.brokers.iter().all(|broker| broker.store == StoreState::NotConfigured);
-    let backup = if lacks_store { String::new() } else { backup_text(status.backup.as_ref()) };
-    format!("{brokers}\n{topics}{backup}{}{}", problems_text(&status.problems), output::notes(&status.missing))
+    let backup =
+        if lacks_store { String::new() } else { format!("{}\n", backup_text(status.backup.as_ref()).trim_start()) };
+    format!("{backup}{brokers}\n{topics}{}{}", problems_text(&status.problems), output::notes(&status.missing))
 }
 
 async fn end_conflict(client: &mut Client, command: &Command, output: Output, yes: bool) -> anyhow::Result<()> {

@@ -5,14 +5,14 @@ mod moves;
 pub(crate) mod sizes;
 mod trim;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
 use std::process::ExitCode;
 
 use clap::{ArgGroup, Args, Subcommand};
-use odradek_admin::retention;
 use odradek_admin::settings::topic_settings;
 use odradek_admin::topic::{self, DescribedTopic, NewTopic, TopicChange};
+use odradek_admin::{recoverability, retention};
 use odradek_client::Client;
 use odradek_model::TopicName;
 use odradek_wire::ErrorCode;
@@ -108,7 +108,7 @@ enum Command {
     },
     /// Bring a deleted topic back from the bucket, up to its last upload.
     Restore(deleted::Restore),
-    /// Remove a deleted topic from the bucket before it expires.
+    /// Give up a deleted topic before it expires. It leaves the bucket once no kept snapshot contains it.
     Purge(deleted::Purge),
 }
 
@@ -273,12 +273,27 @@ async fn alter(client: &mut Client, output: Output, alter: Alter) -> anyhow::Res
     output::print_result(output, &altered, |_| format!("{verb} topic {name}\n{}", output::notes(&warnings)))
 }
 
+/// Says what the bucket keeps of these topics after their deletion. It names the topics only if their answers differ.
+fn remains_text(topics: &[TopicName], answers: &[recoverability::Recoverability]) -> String {
+    let mut names = BTreeMap::<String, Vec<&str>>::new();
+    for (topic, answer) in topics.iter().zip(answers) {
+        names.entry(answer.after_deletion()).or_default().push(topic.as_str());
+    }
+    if names.len() == 1 {
+        return names.into_keys().collect();
+    }
+    names.iter().map(|(text, names)| format!("{}: {text}", names.join(", "))).collect::<Vec<_>>().join(" ")
+}
+
 async fn delete(client: &mut Client, output: Output, topics: &[TopicName], yes: bool) -> anyhow::Result<()> {
     // Nothing is deleted if one of the names is wrong.
     let described = client.topics(Some(topics)).await?;
     let names = topics.iter().map(TopicName::as_str).collect::<Vec<_>>().join(", ");
     let noun = if topics.len() == 1 { "topic" } else { "topics" };
-    output::confirm(&format!("Delete {noun} {names} with all records?"), yes)?;
+    if !yes {
+        let remains = remains_text(topics, &Box::pin(recoverability::of_topics(client, topics)).await);
+        output::confirm(&format!("{remains} Delete {noun} {names} with all records?"), false)?;
+    }
     for topic in topics {
         topic::delete(client, topic).await?;
         if output == Output::Text {

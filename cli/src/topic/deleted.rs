@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Result, bail, ensure};
 use clap::Args;
 use odradek_admin::deleted_topic::{self, DeletedTopics, HexId, RestoreState, RestoredTopic, Selection};
+use odradek_admin::overview::BackupHistory;
 use odradek_client::Client;
 use odradek_model::TopicName;
 use odradek_wire::messages::MetadataResponseTopic;
@@ -28,10 +29,6 @@ Examples:
 
 A cluster keeps the uploaded records of a deleted topic for a day, unless
 remote.log.deleted.topic.retention.ms says otherwise. The records return at their old offsets.";
-
-const PURGE_OUTCOME: &str = "\
-The cluster deletes the objects after one to two times remote.log.delete.delay.ms, which is an hour by default.
-A bucket conflict or a change of the controller delays that.";
 
 #[derive(Debug, Args)]
 #[command(after_help = RESTORE_EXAMPLES)]
@@ -169,9 +166,12 @@ pub(super) async fn purge(client: &mut Client, output: Output, arguments: Purge)
     };
     let selection = Selection { name, id };
     // A wrong name is reported before the question.
-    deleted_topic::list(client).await?.find(&selection)?;
-    output::confirm(&format!("Purge {subject}, so that it can never be restored?"), yes)?;
+    let (deleted, history) = deleted_topic::list_with_history(client).await?;
+    deleted.find(&selection)?;
+    let remains = odradek_admin::recoverability::after_purge(selection.name.as_str(), history);
+    output::confirm(&format!("{remains} Purge {subject}?"), yes)?;
     deleted_topic::purge(client, &selection).await?;
-    let result = json!({"purged": selection.name.as_str(), "id": id});
-    output::print_result(output, &result, |_| format!("purged {subject}\n{PURGE_OUTCOME}\n"))
+    let result =
+        json!({"purged": selection.name.as_str(), "id": id, "historyMs": history.map(BackupHistory::longest_ms)});
+    output::print_result(output, &result, |_| format!("purged {subject}\n{remains}\n{}\n", deleted_topic::PURGE_DELAY))
 }

@@ -2,7 +2,7 @@
 //! `odradek topic trim`: deletes the oldest records.
 use clap::Args;
 use odradek_admin::reset::Selection;
-use odradek_admin::{position, trim};
+use odradek_admin::{position, recoverability, topic_name, trim};
 use odradek_client::{Client, Position};
 use serde_json::json;
 
@@ -46,7 +46,10 @@ pub(super) async fn run(client: &mut Client, output: Output, arguments: Argument
     let records = format!("up to {} of topic {}", count(usize::try_from(offsets)?, "record"), plan.topic);
     let changes = !dry_run && offsets > 0;
     if changes {
-        output::confirm_plan(&table, &format!("Delete {records} permanently?"), yes)?;
+        if !yes {
+            let remains = Box::pin(recoverability::of_topic(client, &topic_name(&plan.topic)?)).await.after_trim();
+            output::confirm_plan(&table, &format!("{remains} Delete {records}?"), false)?;
+        }
         trim::execute(client, &plan).await?;
     }
     let result = json!({"name": plan.topic, "changed": changes, "partitions": plan.partitions});

@@ -32,7 +32,7 @@ pub(crate) fn start_with_backup() -> (Dev, Bucket) {
     (dev, Bucket { url, folder })
 }
 
-fn wait_for_backup(dev: &Dev) {
+pub(crate) fn wait_for_backup(dev: &Dev) {
     let written_ms = now_ms();
     wait_until("the recovery point passes the writes", || {
         status(dev)["backup"]["recoveryPointMs"].as_i64() > Some(written_ms)
@@ -201,7 +201,7 @@ fn a_deleted_topic_can_be_restored_until_it_is_purged() {
     assert_eq!(restored["partitions"][0]["endOffset"], 2);
     assert!(restored["partitions"][0]["uploadedMs"].is_i64() && restored["id"] != id, "{restored}");
 
-    assert_has(&dev.refusal(&["topic", "purge", "invoices"]), "can never be restored");
+    assert_has(&dev.refusal(&["topic", "purge", "invoices"]), "Purge every deleted topic named invoices?");
     assert_has(&dev.ok(&["topic", "purge", "invoices", "--yes"]), "remote.log.delete.delay.ms");
     wait_until("the topic is no longer kept", || dev.json(&["topic", "list", "--deleted"])["count"] == 0);
     for topic in ["invoices", "copy"] {

@@ -11,10 +11,15 @@ use std::str::FromStr;
 use odradek_client::Client;
 use odradek_model::{Offset, PURGE_TOPIC, RESTORE_TOPIC, Timestamp, TopicName};
 use odradek_wire::messages::{BackupReport, DeletedTopicReport, TopicRestoreReport};
+use schemars::JsonSchema;
 use serde::{Serialize, Serializer};
 
 use crate::error::Error;
-use crate::overview::Survey;
+use crate::overview::{Backup, BackupHistory, Survey};
+
+/// Says when the objects of a purged topic leave the bucket.
+pub const PURGE_DELAY: &str = "Once no snapshot needs the objects, the cluster deletes them after one to two times \
+    remote.log.delete.delay.ms, which is an hour by default. A bucket conflict or a change of the controller delays that.";
 
 /// A topic id, written as in the keys of the bucket: 32 hexadecimal digits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -44,7 +49,7 @@ impl Serialize for HexId {
 }
 
 /// The deleted topics that can be restored.
-#[derive(Clone, Debug, Serialize)]
+#[derive(Clone, Debug, Serialize, JsonSchema)]
 pub struct DeletedTopics {
     /// Number of these topics.
     pub count: usize,
@@ -53,12 +58,13 @@ pub struct DeletedTopics {
 }
 
 /// A deleted topic that can be restored.
-#[derive(Clone, Debug, Serialize)]
+#[derive(Clone, Debug, Serialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct DeletedTopic {
     /// The topic's name, which several deleted topics may share.
     pub name: String,
     /// The topic's id.
+    #[schemars(with = "String")]
     pub id: HexId,
     /// Number of partitions.
     pub partitions: i32,
@@ -87,7 +93,7 @@ impl Selection {
 }
 
 impl DeletedTopics {
-    fn new(report: &BackupReport) -> Self {
+    pub(crate) fn new(report: &BackupReport) -> Self {
         let topic = |reported: &DeletedTopicReport| DeletedTopic {
             name: reported.name.to_string(),
             id: HexId(reported.topic_id.as_u128()),
@@ -252,6 +258,15 @@ pub async fn restore_state(client: &mut Client, id: HexId) -> Result<RestoreStat
         ));
     }
     Ok(RestoreState::new(&latest))
+}
+
+/// The same as [`list`], with the backup's history, which keeps the objects of a topic even after its purge.
+///
+/// # Errors
+/// Fails if the active controller does not report the deleted topics.
+pub async fn list_with_history(client: &mut Client) -> Result<(DeletedTopics, Option<BackupHistory>), Error> {
+    let report = Survey::new(client).backup_report().await?;
+    Ok((DeletedTopics::new(&report), Backup::new(&report).history))
 }
 
 /// Stops keeping deleted topics, so that the cluster deletes their objects. Needs Describe and AlterConfigs on the cluster,

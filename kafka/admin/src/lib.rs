@@ -12,6 +12,7 @@
 
 pub mod access;
 pub mod acl;
+pub mod backup;
 mod byte_size;
 mod command;
 pub mod deleted_topic;
@@ -28,6 +29,7 @@ pub mod queue;
 pub mod quota;
 pub mod reassignment;
 pub mod records;
+pub mod recoverability;
 pub mod redrive;
 pub mod reset;
 pub mod retention;

@@ -10,6 +10,7 @@
 
 mod backup;
 mod brokers;
+mod bucket_reports;
 mod clients;
 mod findings;
 mod groups;
@@ -35,7 +36,7 @@ use odradek_wire::{ErrorCode, Request};
 
 pub use odradek_records::UnreadRecords;
 
-pub use self::backup::Backup;
+pub use self::backup::{Backup, BackupHistory};
 pub use self::brokers::{Broker, BrokerDetails, BrokerState, BrokerTopic, Volume};
 pub use self::clients::{ClientFigures, ClientLibrary, ClientList, ConnectedClient};
 pub use self::findings::{AffectedReplica, AffectedReplicas, Findings, SetAsideDirectories, SetAsideDirectory};
