@@ -181,6 +181,7 @@ async function assertNothingLeaks({ page, api }, seen) {
     "/brokers/0",
     "/brokers/1",
     "/traffic",
+    "/backup",
   ]) {
     await page.goto(path);
     const texts = (await page.content()) + (await (await api([`/api/v1${path === "/" ? "/health" : path}`])).text());

@@ -264,7 +264,18 @@ check("hostile records, names and origins", async ({ browser, step }) => {
     form: ["/group/redrive?name=victim", { filter: "" }],
     api: ["/api/v1/changes/redrive", { name: "victim" }],
   };
-  const changes = [redrive, ...changesOf("victim")];
+  const deleted = { name: "victim", id: "7".repeat(32) };
+  const restore = {
+    label: "Restore topic",
+    form: [`/backup/restore?${new URLSearchParams(deleted)}`, { newName: "victim-old" }],
+    api: ["/api/v1/changes/restore-topic", { topic: deleted, newName: "victim-old" }],
+  };
+  const purge = {
+    label: "Purge topic",
+    form: [`/backup/purge?${new URLSearchParams(deleted)}`, { confirm: "victim" }],
+    api: ["/api/v1/changes/purge-topic", deleted],
+  };
+  const changes = [redrive, restore, purge, ...changesOf("victim")];
   await step("the list of changes has each change of the API", async () => {
     const { paths } = await (await callApi(url, ["/api/v1/openapi.json"])).json();
     const posts = Object.keys(paths).filter((path) => paths[path].post && !path.endsWith("preview"));
@@ -313,8 +324,9 @@ check("hostile records, names and origins", async ({ browser, step }) => {
     await page.goto("/brokers");
     for (const { label, form } of changes) {
       const status = await submitForm(page, form);
-      // No move lasts long enough to be cancelled, and the group is not a queue.
-      assert.ok(["Cancel move", "Redrive"].includes(label) ? status !== 403 : status === 303, `${label}: status ${status}`);
+      // No move lasts long enough to be cancelled, the group is not a queue, and the cluster keeps no deleted topic.
+      const hasNoObject = ["Cancel move", "Redrive", "Restore topic", "Purge topic"].includes(label);
+      assert.ok(hasNoObject ? status !== 403 : status === 303, `${label}: status ${status}`);
     }
     await eventually(async () => assert.ok(!(await client.admin.listTopics()).includes("victim")));
   });

@@ -209,6 +209,22 @@ fn changes(topic: &str, user: &str, broker: i64) -> [Change; 13] {
     ]
 }
 
+/// The changes of a deleted topic. `console_backup` tests their success, which needs a backup.
+fn deleted_topic_changes() -> [Change; 2] {
+    let id = "7".repeat(32);
+    let topic = json!({"name": "t", "id": id});
+    let change = |operation, json, page: &str, form: &str| Change {
+        operation,
+        json,
+        url: format!("/backup/{page}?name=t&id={id}"),
+        form: form.into(),
+    };
+    [
+        change("restore-topic", json!({"topic": topic}), "restore", "newName=t"),
+        change("purge-topic", topic, "purge", "confirm=t"),
+    ]
+}
+
 /// The text between two others.
 fn between<'a>(text: &'a str, start: &str, end: &str) -> &'a str {
     let found = text.split_once(start).and_then(|(_, rest)| rest.split_once(end));
@@ -296,7 +312,7 @@ fn changes_are_refused_by_default_from_other_origins_without_rights_and_for_reso
         assert!(response.status == status && response.body.contains(text), "{text}: {response:?}");
     };
     for by_form in [false, true] {
-        for change in changes("t", "bob", 0) {
+        for change in changes("t", "bob", 0).into_iter().chain(deleted_topic_changes()) {
             refused(change.send(&reading, by_form, NOTHING, "same-origin"), 403, "--allow-changes");
             for site in ["same-site", "cross-site"] {
                 refused(change.send(&console, by_form, &admin, site), 403, "another origin");

@@ -77,6 +77,7 @@ fn pages_and_history_have_only_what_the_visitor_may_describe() {
         ("/groups", "secret-topic", "billing"),
         ("/group?name=billing", "Reset offsets", "3 records are unread"),
         ("/traffic", "Load of broker 0", "needs the Describe permission on the cluster"),
+        ("/backup", "No deleted topics", "needs the Describe permission on the cluster"),
         ("/brokers/0", "secret-topic", "orders"),
     ] {
         assert!(console.get(url, &admin).body.contains(only_for_admin), "{url}");

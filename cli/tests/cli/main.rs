@@ -7,6 +7,7 @@ mod brokers;
 mod clients;
 mod connectors;
 mod console;
+mod console_backup;
 mod console_pages;
 mod console_records;
 mod console_start;

@@ -1,8 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Changes to topics, groups, users, ACLs and replicas. Forms and API operations both build a [`Change`], which can
-//! reach the brokers only through [`Change::apply`].
+//! Changes to topics, deleted topics, groups, users, ACLs and replicas. Forms and API operations both build a
+//! [`Change`], which can reach the brokers only through [`Change::apply`].
 mod change;
 mod cleanup;
+mod deleted_topics;
 mod form;
 mod groups;
 mod input;
@@ -15,6 +16,7 @@ mod yaml;
 use axum::extract::State;
 use axum::http::StatusCode;
 use axum::response::IntoResponse as _;
+use odradek_admin::backup::StartedRestore;
 use odradek_admin::reassignment::MovePlan;
 use odradek_admin::reset::{self, ResetPlan, ResetRequest};
 use odradek_admin::topic::{AlteredTopic, CreatedTopic};
@@ -29,11 +31,13 @@ use crate::session::Caller;
 use crate::state::Console;
 use change::{Change, ExecutedReset};
 
-static FORMS: [&form::Form; 13] = [
+static FORMS: [&form::Form; 15] = [
     &topics::CREATE,
     &topics::ADD_PARTITIONS,
     &topics::CHANGE_SETTINGS,
     &topics::DELETE,
+    &deleted_topics::RESTORE,
+    &deleted_topics::PURGE,
     &replicas::MOVE,
     &replicas::CANCEL,
     &groups::RESET,
@@ -59,6 +63,10 @@ pub(crate) fn register(routes: &mut Routes) {
         change("/changes/delete-topic", "deleteTopic", "Deletes a topic and its records."),
         Change::DeleteTopic,
     );
+    let restore = change("/changes/restore-topic", "restoreTopic", "Starts to restore a deleted topic.");
+    add(routes, restore.returns::<StartedRestore>(), Change::RestoreTopic);
+    let summary = "Gives up a deleted topic. Its objects leave the bucket once no kept snapshot contains it.";
+    add(routes, change("/changes/purge-topic", "purgeTopic", summary), Change::PurgeTopic);
     let start_move = change("/changes/move-replicas", "moveReplicas", "Starts to move the replicas of a partition.");
     add(routes, start_move.returns::<MovePlan>(), Change::MoveReplicas);
     add(routes, change("/changes/cancel-move", "cancelMove", "Cancels the move of a partition."), Change::CancelMove);

@@ -5,9 +5,7 @@ use axum::Extension;
 use axum::extract::State;
 use maud::{Markup, Render, html};
 use odradek_admin::acl::Operation as Right;
-use odradek_admin::overview::{
-    self, Backup, BlockingTransaction, BrokerState, Health, LagAccuracy, LagTime, Since, Survey,
-};
+use odradek_admin::overview::{self, BlockingTransaction, BrokerState, Health, LagAccuracy, LagTime, Since, Survey};
 use schemars::JsonSchema;
 use serde::Serialize;
 
@@ -23,7 +21,7 @@ use crate::problem::Problem;
 use crate::routes::{Operation, Routes};
 use crate::session::Caller;
 use crate::state::Console;
-use crate::{brokers, format, urls};
+use crate::{backup, brokers, format, urls};
 
 /// Lagging groups on the page. The list of groups has all.
 const SHOWN_GROUPS: usize = 5;
@@ -164,7 +162,12 @@ fn content(report: &Report, history: &History, first_step: &Markup) -> Markup {
         @if !lagging_groups.is_empty() { (lagging(lagging_groups, now)) }
         (section("Brokers", brokers::table(&health.brokers, status.as_ref().and_then(|status| status.controller))))
         (brokers::moves(&health.moves))
-        @if health.may_have_backup() { (section("Backup", backup(health.backup.as_ref()))) }
+        @if health.may_have_backup() {
+            (section("Backup", html! {
+                (backup::summary(health.backup.as_ref()))
+                p { a href=(urls::BACKUP) { "History and deleted topics" } }
+            }))
+        }
         @if let Some(curve) = history.traffic(health, now, span_ms).filter(|curve| curve.points.len() > 1) {
             @let bytes = history.byte_traffic(health, now, span_ms).filter(|curve| !curve.points.is_empty());
             (section("Traffic", html! {
@@ -178,23 +181,6 @@ fn content(report: &Report, history: &History, first_step: &Markup) -> Markup {
         }
         @if let Some(status) = status.as_ref().filter(|status| !needs_attention(status)) { (kubernetes(status)) }
     }
-}
-
-fn backup(backup: Option<&Backup>) -> Markup {
-    let Some(backup) = backup else {
-        return notice(
-            Tone::Warning,
-            "The state of the backup is unknown, since the active controller has not reported it.",
-        );
-    };
-    let recovery_point = match backup.recovery_point_ms {
-        Some(time_ms) => html! { (ago(time_ms)) " " span.muted { "(a restore may lose later writes)" } },
-        None => status(Tone::Warning, "unknown"),
-    };
-    let mut entries = vec![("Recovery point", recovery_point)];
-    entries.extend(backup.lagging.as_ref().map(|lagging| ("Held back by", lagging.render())));
-    entries.push(("Unprotected topics", backup.unprotected_summary().render()));
-    facts(entries)
 }
 
 fn tone(problem: &overview::Problem) -> Tone {
@@ -305,16 +291,6 @@ fn kubernetes(cluster: &ClusterStatus) -> Markup {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn an_unreported_backup_does_not_look_complete() {
-        let text = backup(None).0;
-        assert!(text.contains("unknown") && !text.contains("Unprotected"), "{text}");
-        let lagging = Some("<orders-0>".to_owned());
-        let reported = Backup { lagging, unprotected_topics: vec!["clicks".to_owned()], ..Backup::default() };
-        let text = backup(Some(&reported)).0;
-        assert!(text.contains("unknown") && text.contains("&lt;orders-0&gt;") && text.contains("clicks"), "{text}");
-    }
 
     #[test]
     fn only_accounts_that_may_describe_the_cluster_see_the_topics_in_the_operators_messages() {

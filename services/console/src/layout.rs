@@ -18,6 +18,7 @@ pub(crate) enum Section {
     Connectors,
     Brokers,
     Traffic,
+    Backup,
     Users,
     /// A page of no section, such as an error.
     Other,
@@ -26,7 +27,7 @@ pub(crate) enum Section {
 }
 
 /// Section, label, URL, and the key that opens it after `g`.
-const NAVIGATION: [(Section, &str, &str, &str); 9] = [
+const NAVIGATION: [(Section, &str, &str, &str); 10] = [
     (Section::Health, "Health", "/", "h"),
     (Section::Topics, "Topics", "/topics", "t"),
     (Section::Schemas, "Schemas", "/schemas", "s"),
@@ -35,6 +36,7 @@ const NAVIGATION: [(Section, &str, &str, &str); 9] = [
     (Section::Connectors, "Connectors", "/connectors", "c"),
     (Section::Brokers, "Brokers", "/brokers", "b"),
     (Section::Traffic, "Traffic", "/traffic", "r"),
+    (Section::Backup, "Backup", urls::BACKUP, "a"),
     (Section::Users, "Users", "/users", "u"),
 ];
 

@@ -11,6 +11,7 @@
 //! Kubernetes, or on the internals of a broker.
 
 mod assets;
+mod backup;
 mod brokers;
 mod change_log;
 mod changes;
@@ -66,6 +67,7 @@ fn register(routes: &mut routes::Routes) {
     connectors::register(routes);
     brokers::register(routes);
     traffic::register(routes);
+    backup::register(routes);
     changes::register(routes);
     users::register(routes);
 }

@@ -2,6 +2,8 @@
 //! URLs of the pages. Names are untrusted text, so each is percent-encoded.
 use std::fmt::{Display, Write as _};
 
+pub(crate) const BACKUP: &str = "/backup";
+
 /// Encodes all but the unreserved characters of RFC 3986. A name that can be `.` or `..` belongs in the query: browsers
 /// resolve such a segment of a path, also if it is encoded. Kafka refuses these as names of topics.
 pub(crate) fn encode(text: &str) -> String {
@@ -34,6 +36,11 @@ pub(crate) fn topic(name: &str) -> String {
 /// A page below a topic, such as `settings`.
 pub(crate) fn topic_page(name: &str, page: &str) -> String {
     format!("{}/{page}", topic(name))
+}
+
+/// A form for a deleted topic, such as `restore`.
+pub(crate) fn deleted_topic_page(name: &str, id: &str, page: &str) -> String {
+    with_query(&format!("{BACKUP}/{page}"), &[("name", name), ("id", id)])
 }
 
 pub(crate) fn record(topic_name: &str, partition: impl Display, offset: impl Display) -> String {

@@ -4,6 +4,7 @@
 use axum::http::StatusCode;
 use maud::{Markup, html};
 use odradek_admin::acl::{self, Acl};
+use odradek_admin::backup::{self, DeletedTopicId, RestoreRequest};
 use odradek_admin::reassignment::{self, Move};
 use odradek_admin::reset::{self, ResetPlan, ResetRequest, Target};
 use odradek_admin::topic::{self, NewTopic, TopicChange};
@@ -35,6 +36,8 @@ pub(super) enum Change {
     CreateTopic(NewTopic),
     AlterTopic(TopicChange),
     DeleteTopic(Deletion),
+    RestoreTopic(RestoreRequest),
+    PurgeTopic(DeletedTopicId),
     MoveReplicas(Move),
     CancelMove(MoveToCancel),
     ResetOffsets(ResetRequest),
@@ -153,6 +156,9 @@ impl Change {
             | Self::DeleteTopic(Deletion { name })
             | Self::MoveReplicas(Move { topic: name, .. })
             | Self::CancelMove(MoveToCancel { topic: name, .. }) => Object::Topic(name.clone()),
+            Self::RestoreTopic(RestoreRequest { topic, .. }) | Self::PurgeTopic(topic) => {
+                Object::DeletedTopic(topic.name.clone())
+            }
             Self::ResetOffsets(ResetRequest { group: name, .. }) | Self::DeleteGroup(Deletion { name }) => {
                 Object::Group(name.clone())
             }
@@ -169,6 +175,8 @@ impl Change {
             Self::CreateTopic(new) => new.command(),
             Self::AlterTopic(change) => change.command(),
             Self::DeleteTopic(Deletion { name }) => topic::delete_command(name),
+            Self::RestoreTopic(request) => request.command(),
+            Self::PurgeTopic(topic) => topic.purge_command(),
             Self::MoveReplicas(request) => request.command(),
             Self::CancelMove(MoveToCancel { topic, partition }) => reassignment::cancel_command(topic, *partition),
             Self::ResetOffsets(request) => request.command(),
@@ -209,6 +217,10 @@ impl Change {
             Self::CreateTopic(_) => ("create topic", name),
             Self::AlterTopic(_) => ("alter topic", name),
             Self::DeleteTopic(_) => ("delete topic", name),
+            Self::RestoreTopic(request) => {
+                ("restore topic", format!("{name} with id {} as {}", request.topic.id, request.target()))
+            }
+            Self::PurgeTopic(topic) => ("purge topic", format!("{name} with id {}", topic.id)),
             Self::MoveReplicas(request) => ("move replicas", format!("{name}:{}", request.partition)),
             Self::CancelMove(request) => ("cancel move", format!("{name}:{}", request.partition)),
             Self::ResetOffsets(_) => ("reset offsets", name),
@@ -265,6 +277,16 @@ impl Change {
             Self::DeleteTopic(Deletion { name }) => {
                 topic::delete(client, name).await?;
                 Done::deleted("Deleted topic", object, ".")
+            }
+            Self::RestoreTopic(request) => {
+                let started = backup::restore(client, request).await?;
+                let rest = format!(" as {}.", started.name);
+                Done::new("Started to restore the deleted topic", object, &rest).with(started)
+            }
+            Self::PurgeTopic(topic) => {
+                backup::purge(client, topic).await?;
+                let rest = ". Its objects stay in the bucket until no kept snapshot contains the topic.";
+                Done::deleted("Purged the deleted topic", object, rest)
             }
             Self::MoveReplicas(request) => {
                 let plan = reassignment::start(client, request).await?;

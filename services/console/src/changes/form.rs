@@ -54,7 +54,7 @@ pub(super) enum Kind {
     Previewed,
     /// A deletion that a command can take back. The page itself is the confirmation.
     Deletion,
-    /// A permanent deletion. The visitor types the name of the object into the field `confirm`.
+    /// A deletion that may be permanent. The visitor types the name of the object into the field `confirm`.
     NamedDeletion,
 }
 

@@ -18,6 +18,8 @@ use crate::urls;
 #[derive(Clone, Debug)]
 pub(super) enum Object {
     Topic(String),
+    /// A topic that only the bucket contains. A resource with its name manages the current topic, and not this one.
+    DeletedTopic(String),
     Group(String),
     /// Such as `User:billing`. Its password and its ACLs belong to it.
     Principal(String),
@@ -38,7 +40,7 @@ impl Object {
 
     pub(super) fn name(&self) -> &str {
         match self {
-            Self::Topic(name) | Self::Group(name) => name,
+            Self::Topic(name) | Self::DeletedTopic(name) | Self::Group(name) => name,
             Self::Principal(principal) => principal.strip_prefix("User:").unwrap_or(principal),
         }
     }
@@ -47,6 +49,7 @@ impl Object {
     pub(super) fn url(&self) -> String {
         match self {
             Self::Topic(name) => urls::topic_page(name, "partitions"),
+            Self::DeletedTopic(_) => urls::BACKUP.to_owned(),
             Self::Group(name) => urls::group(name),
             Self::Principal(principal) => urls::principal(principal),
         }
@@ -56,6 +59,7 @@ impl Object {
     pub(super) fn list_url(&self) -> &'static str {
         match self {
             Self::Topic(_) => "/topics",
+            Self::DeletedTopic(_) => urls::BACKUP,
             Self::Group(_) => "/groups",
             Self::Principal(_) => "/users",
         }
@@ -65,18 +69,19 @@ impl Object {
     pub(super) fn page(&self, title: &str) -> Page {
         let (section, label) = match self {
             Self::Topic(_) => (Section::Topics, "Topics"),
+            Self::DeletedTopic(_) => (Section::Backup, "Backup"),
             Self::Group(_) => (Section::Groups, "Groups"),
             Self::Principal(_) => (Section::Users, "Users"),
         };
         Page::new(section, title).crumb(label, self.list_url())
     }
 
-    /// What the account may do with the object. Users and ACLs are a part of the cluster.
+    /// What the account may do with the object. Deleted topics, users and ACLs are a part of the cluster.
     pub(super) async fn rights(&self, client: &mut Client) -> Result<Rights, Error> {
         match self {
             Self::Topic(name) => rights::of_topic(client, &topic_name(name)?).await,
             Self::Group(name) => rights::of_group(client, name).await,
-            Self::Principal(_) => rights::of_cluster(client).await,
+            Self::DeletedTopic(_) | Self::Principal(_) => rights::of_cluster(client).await,
         }
     }
 
@@ -86,7 +91,7 @@ impl Object {
         let can_have_one = match self {
             Self::Topic(name) => topic_name(name).is_ok(),
             Self::Principal(principal) => principal.starts_with("User:"),
-            Self::Group(_) => false,
+            Self::DeletedTopic(_) | Self::Group(_) => false,
         };
         if !can_have_one || console.options().platform.is_none() {
             return Ok(None);
@@ -110,6 +115,7 @@ impl fmt::Display for Object {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         let kind = match self {
             Self::Topic(_) => "topic",
+            Self::DeletedTopic(_) => "deleted topic",
             Self::Group(_) => "group",
             Self::Principal(_) => "user",
         };

@@ -4,7 +4,7 @@ use maud::html;
 use odradek_admin::acl::Operation;
 use odradek_admin::settings::topic_settings;
 use odradek_admin::topic::{NewTopic, TopicChange};
-use odradek_admin::{Error, topic_name};
+use odradek_admin::{Error, recoverability, topic_name};
 use odradek_client::Client;
 
 use super::change::{Change, Deletion};
@@ -13,7 +13,7 @@ use super::form::{Context, Form, Kind, Right};
 use super::input::Input;
 use super::object::Object;
 use crate::format::{NONE, count};
-use crate::html::{Column, Field, Table, Tone, notice, section};
+use crate::html::{Column, Field, Table, Tone, message, notice, section};
 use crate::urls;
 
 pub(super) static CREATE: Form = Form {
@@ -155,9 +155,11 @@ fn parse_settings(input: &Input) -> Result<Change, Error> {
 async fn load_deletion(client: &mut Client, input: &mut Input) -> Result<Context, Error> {
     let partitions = count(count_partitions(client, input).await?, "partition");
     let name = input.get("name");
+    let remains = recoverability::of_topic(client, &topic_name(name)?).await.after_deletion();
     Ok(Context::introduction(html! {
         (notice(Tone::Warning, html! {
-            "This deletes topic " strong { (name) } " with its " (partitions) " and all records. It cannot be undone."
+            "This deletes topic " strong { (name) } " with its " (partitions) " and all records. "
+            (message(&remains))
         }))
         p { a href=(urls::topic_page(name, "groups")) { "See which groups read it" } }
     }))

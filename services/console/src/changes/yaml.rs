@@ -70,7 +70,9 @@ fn edit(spec: &mut Value, change: &Change, name: &str) -> Option<String> {
             "spec.authorization.acls lists the ACLs of the user; the operator removes all others."
         }
         Change::CreateTopic(_) | Change::CreateUser(_) => "This resource has the name already; choose another name.",
-        Change::ResetOffsets(_) | Change::DeleteGroup(_) => return None,
+        Change::ResetOffsets(_) | Change::DeleteGroup(_) | Change::RestoreTopic(_) | Change::PurgeTopic(_) => {
+            return None;
+        }
     };
     Some(note.to_owned())
 }
