@@ -371,6 +371,8 @@ pub struct Image {
     partition_count: usize,
     /// Number of partitions with a tiered state.
     bucket_state_count: usize,
+    /// Number of partitions in the phase `Restoring`.
+    restoring_count: usize,
     deleted_tiered_topics: RedBlackTreeMapSync<TopicId, DeletedTieredTopic>,
     bucket: Arc<BucketImage>,
     cluster_restore: Option<Arc<ClusterRestore>>,

@@ -199,6 +199,8 @@ pub struct Partition {
     /// The committed state, if it describes a backup.
     backup: Option<Arc<BucketState>>,
     download: DownloadStage,
+    /// See [`Self::refill_epoch`].
+    refill_epoch: Option<LeaderEpoch>,
     /// Whether the log has received the leader epochs of a head since its last truncation. No other source has more.
     has_head_epochs: bool,
     /// Epochs of the last applied role change. Older ones are ignored.
@@ -257,6 +259,7 @@ impl Partition {
             tiered_state: None,
             backup: None,
             download: DownloadStage::NotStarted,
+            refill_epoch: None,
             has_head_epochs: false,
             epochs: (-1, -1),
             confirmed_epoch: -1,

@@ -151,6 +151,8 @@ struct Progress {
     /// How often the backups of some or all partitions had to start over, because the store had lost objects.
     lost_backups: u64,
     restore: RestoreProgress,
+    /// Describes the partitions that are being refilled.
+    refills: Option<String>,
 }
 
 impl Progress {
@@ -209,6 +211,7 @@ impl BucketManager {
         let Some(snapshot_at) = progress.snapshot_at else { return BucketManagerStatus::default() };
         let mut problems: Vec<_> =
             progress.failures.iter().map(|(work, error)| format!("The controller cannot {work}: {error}")).collect();
+        problems.extend(progress.refills.clone());
         let (image, prefix) = (self.parts.metadata.image(), self.parts.bucket.full_key(""));
         problems.extend(progress.findings.sentences(&image, &prefix, MAX_PROBLEMS - problems.len()));
         BucketManagerStatus {
@@ -307,7 +310,7 @@ impl BucketManager {
                 Box::pin(snapshots::inherit_age(self)).await;
             }
         };
-        tokio::join!(biased; age, snapshots::run(self, term, &uploaded), objects, first_backup);
+        tokio::join!(biased; age, snapshots::run(self, term, &uploaded), objects, first_backup, Box::pin(restores::refills::run(self)));
     }
 
     /// Fails if the term has ended, although [`Self::run`] has not noticed that yet.

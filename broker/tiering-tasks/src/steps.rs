@@ -123,15 +123,8 @@ impl BrokerSteps {
                 None
             }
             BackupStepRequest::DOWNLOADED => {
-                results = self
-                    .for_each(partitions, |context, key, _| {
-                        if context.replicas.replica(key).is_some_and(|replica| replica.is_downloaded()) {
-                            0
-                        } else {
-                            NOT_YET
-                        }
-                    })
-                    .await;
+                results =
+                    self.for_each(partitions, |context, key, _| report_download(context, key).unwrap_or(NOT_YET)).await;
                 self.downloads.problem()
             }
             BackupStepRequest::LOWER_OFFSETS => {
@@ -338,6 +331,14 @@ fn fsync_log(replica: &Arc<Replica>, leader_epoch: LeaderEpoch) -> Option<Offset
     replica
         .inspect(|partition| partition.leader_epoch() == leader_epoch && partition.recovery_point() >= end)
         .then_some(end)
+}
+
+/// Returns the leader epoch of a finished refill, or 0 for the finished download of a restore.
+fn report_download(context: &Context, key: TopicIdPartition) -> Option<i64> {
+    let replica = context.replicas.replica(key)?;
+    // In this order, a refill that begins in between cannot be taken for finished.
+    let epoch = replica.refill_epoch();
+    replica.is_downloaded().then_some(epoch.unwrap_or(0).into())
 }
 
 /// Asks the scheduler to upload a replica's log, and returns the log end.

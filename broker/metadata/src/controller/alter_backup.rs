@@ -1,24 +1,24 @@
 // SPDX-License-Identifier: Apache-2.0
 //! Handles the bucket manager's commands for backups and restores. Repeating a command does no harm.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use odradek_model::{
-    BackupPhase, BrokerEpoch, BrokerId, BucketPhase, BucketState, SnapshotName, TRANSACTIONS_TOPIC, Timestamp, TopicId,
-    TopicIdPartition,
+    BackupPhase, BrokerEpoch, BrokerId, BucketPhase, BucketState, LeaderEpoch, SnapshotName, TRANSACTIONS_TOPIC,
+    Timestamp, TopicId, TopicIdPartition,
 };
 
 use super::capacity::Headroom;
 use super::cluster_restore::{self, RestoreRecords};
 use super::partition_change::raise_leader_epoch;
-use super::{CommandProgress, ControllerSettings, Decision, PlantedBug, kept_topics};
+use super::{CommandProgress, ControllerSettings, Decision, PlantedBug, kept_topics, refill};
 use crate::image::switched_state;
 use crate::records::TieredPartitionRecord;
 use crate::{Image, Record, RestoreOrigin, RestoreStage, TopicImage, TopicRestore};
 
-/// Maximum number of partitions in [`AlterBackup::Downloaded`]; further ones are ignored. Each results in two records of a
-/// few hundred bytes, so the batch stays below a mebibyte.
+/// Maximum number of partitions in [`AlterBackup::Downloaded`] and [`AlterBackup::Refilled`]; further ones are ignored. Each
+/// results in two records of a few hundred bytes, so the batch stays below a mebibyte.
 pub const MAX_DOWNLOADED_PARTITIONS: usize = 1_000;
 
 /// Maximum number of partitions that one batch switches, or of topics that it releases. They take about 400 KB.
@@ -65,6 +65,8 @@ pub enum AlterBackup {
     },
     /// Puts the partitions into service whose replicas have all downloaded the backup, and skips the others.
     Downloaded(Vec<DownloadedPartition>),
+    /// Ends the refills of these partitions, each of whose leaders has reported a complete log in this leader epoch.
+    Refilled(BTreeMap<TopicIdPartition, LeaderEpoch>),
     /// Ends the restore of the cluster, which lets clients in. It is rejected while a partition is restoring, or a
     /// downloaded one has no leader.
     Finish,
@@ -119,6 +121,10 @@ pub(super) fn decide(
             cluster_restore::load(image, settings, *plan, records, *placement_seed)
         }
         AlterBackup::Downloaded(partitions) => Ok(complete(end_downloads(image, settings, partitions))),
+        AlterBackup::Refilled(partitions) => {
+            let partitions = partitions.iter().take(MAX_DOWNLOADED_PARTITIONS);
+            Ok(complete(partitions.flat_map(|(key, epoch)| refill::end(image, *key, *epoch)).collect()))
+        }
         AlterBackup::Finish => cluster_restore::finish(image).map(complete),
         AlterBackup::CreateTopic { id, states, losses, placement_seed } => {
             kept_topics::create_topic(image, settings, *id, states, losses, *placement_seed).map(complete)

@@ -28,7 +28,7 @@ use super::capacity::{CapacityError, Headroom};
 use super::internal_topics::{CLEANUP_POLICY, check_cleanup_policy};
 use super::partition_change::leave_elr;
 use super::topic_settings::{MAX_VALUE_BYTES, is_replica_list, stored_value};
-use super::{ControllerSettings, Decision, MAX_RECORDS_BYTES, cordoning, tiering_switch};
+use super::{ControllerSettings, Decision, MAX_RECORDS_BYTES, cordoning, refill, tiering_switch};
 use crate::dead_letter_topic::{DEAD_LETTER_AUTHORS, creates_dead_letter_topic, dead_letter_topic, is_compacted};
 use crate::image::partition_record;
 use crate::records::{GroupSettingRecord, TopicSettingRecord};
@@ -198,7 +198,7 @@ fn alter(
     match &changes.resource {
         SettingsResource::Topic(name) => {
             let topic = image.topic(name).ok_or(AlterSettingsError::UnknownTopic)?;
-            alter_topic(settings, defaults, topic, &with_deletions(Some(topic.overrides.as_ref())))
+            alter_topic(image, settings, defaults, topic, &with_deletions(Some(topic.overrides.as_ref())))
         }
         SettingsResource::Broker(of) => alter_broker(image, settings, *of, &with_deletions(image.broker_settings(*of))),
         SettingsResource::ClientMetrics(name) => {
@@ -213,6 +213,7 @@ fn alter(
 }
 
 fn alter_topic(
+    image: &Image,
     settings: &ControllerSettings,
     defaults: &TopicDefaults,
     topic: &TopicImage,
@@ -247,6 +248,10 @@ fn alter_topic(
     }
     let tiering = TopicSettings::validate(&overrides, defaults)?.tiering;
     records.extend(tiering_switch::switch(settings, topic, &tiering)?);
+    if tiering.is_copy_disabled && !topic.is_copy_disabled() {
+        // This happens here and not in the bucket manager, so that it works without the store.
+        records.extend(refill::give_up(image, topic));
+    }
     Ok(records)
 }
 

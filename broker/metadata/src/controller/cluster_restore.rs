@@ -214,7 +214,7 @@ pub(super) fn finish(image: &Image) -> Result<Vec<Record>, String> {
     }
     // Its brokers may return with empty volumes, which only a running restore refills.
     for (key, topic, _) in image.leaderless_partitions() {
-        if image.bucket_state(key).is_some_and(|state| refill::is_downloaded(state)) {
+        if image.bucket_state(key).is_some_and(|state| refill::has_backup(state)) {
             return Err(format!("partition {}-{} has no leader; start its brokers", topic.name, key.partition));
         }
     }

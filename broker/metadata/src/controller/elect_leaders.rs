@@ -11,6 +11,7 @@ use super::log_reports::LogReports;
 use super::min_isr::TopicElectionSettings;
 use super::partition_change::{Election, PartitionChange};
 use super::partition_updates::{MAX_CHANGES, is_active};
+use super::refill::{Permission, with_refill};
 use super::{ControllerSettings, Decision, ReplicaLogEnd};
 use crate::records::RecordBody;
 use crate::{Image, PartitionImage, Record, TopicImage};
@@ -75,11 +76,11 @@ pub(super) fn decide(
     let mut records = Vec::new();
     let mut elect = |name: &str, index: i32| {
         let key = image.topic(name).map(|topic| TopicIdPartition { topic: topic.id, partition: index });
-        if records.len() == MAX_CHANGES {
+        if records.len() >= MAX_CHANGES {
             return Err(ElectLeadersError::TooMany);
         }
         let record = elect(image, settings, reports, command.kind, key.ok_or(ElectLeadersError::UnknownTopic)?)?;
-        records.push(record);
+        records.extend(with_refill(image, settings, record, Permission::Request));
         Ok(())
     };
     let reply = if let Some(partitions) = &command.partitions {
@@ -117,7 +118,9 @@ pub(super) fn elect_where_permitted(
         })
     };
     let elect = |key| elect(image, settings, Some(reports), ElectionKind::Unclean, key).ok();
-    keys.filter(is_permitted).filter_map(elect).take(MAX_CHANGES).collect()
+    // Each election may take two records.
+    let elections = keys.filter(is_permitted).filter_map(elect).take(MAX_CHANGES / 2);
+    elections.flat_map(|record| with_refill(image, settings, record, Permission::Setting)).collect()
 }
 
 fn name_of<P>((key, topic, _): (TopicIdPartition, &Arc<TopicImage>, P)) -> (String, i32) {

@@ -4,6 +4,7 @@
 
 use super::partition_change::{Election, PartitionChange};
 use super::partition_updates::is_active;
+use super::refill::{Permission, with_refill};
 use super::{CommandProgress, ControllerSettings, Decision};
 use crate::{Image, Record};
 
@@ -16,8 +17,10 @@ pub(super) fn elect_leaderless(image: &Image, settings: &ControllerSettings) -> 
     let mut records = Vec::new();
     for (key, topic, partition) in image.leaderless_partitions() {
         let change = PartitionChange::new(settings, topic, key, partition);
-        records.extend(change.build(|broker| is_active(image, broker)));
-        if records.len() == MAX_ELECTIONS {
+        if let Some(record) = change.build(|broker| is_active(image, broker)) {
+            records.extend(with_refill(image, settings, record, Permission::Setting));
+        }
+        if records.len() >= MAX_ELECTIONS {
             break;
         }
     }
@@ -40,6 +43,6 @@ pub(super) fn balance_leaders(image: &Image, settings: &ControllerSettings) -> D
 
 /// The decision with these records. With [`MAX_ELECTIONS`] of them there may be more to do.
 pub(super) fn progress(records: Vec<Record>) -> Decision<CommandProgress> {
-    let reply = if records.len() == MAX_ELECTIONS { CommandProgress::Incomplete } else { CommandProgress::Complete };
+    let reply = if records.len() >= MAX_ELECTIONS { CommandProgress::Incomplete } else { CommandProgress::Complete };
     Decision { records, reply }
 }

@@ -149,7 +149,7 @@ pub(super) fn elect_after_unfence(
         if partition.replicas.contains(&unfenced) {
             let change = PartitionChange::new(settings, topic, key, partition);
             let may_lead = |broker: BrokerId| broker == unfenced || is_active(image, broker);
-            refill::add_change(&mut records, image, key, change, may_lead);
+            refill::add_change(&mut records, image, settings, key, change, may_lead);
         }
     }
     PartitionUpdates { records, complete: true }
@@ -179,7 +179,7 @@ fn change_partitions_on(
         }
         let mut change = PartitionChange::new(settings, topic, key, partition);
         prepare(key, &mut change);
-        refill::add_change(&mut records, image, key, change, may_lead);
+        refill::add_change(&mut records, image, settings, key, change, may_lead);
     }
     PartitionUpdates { records, complete: true }
 }

@@ -15,6 +15,7 @@ use thiserror::Error;
 use super::capacity::{CapacityError, Headroom};
 use super::partition_change::{Election, PartitionChange};
 use super::partition_updates::{MAX_CHANGES, is_active};
+use super::refill::{Permission, with_refill};
 use super::{ControllerSettings, Decision, MAX_RECORDS_BYTES, PlantedBug, manual_assignment};
 use crate::{Image, PartitionImage, Record, TopicImage};
 
@@ -91,15 +92,17 @@ pub(super) fn decide(
             if !seen.insert((&request.topic, request.partition)) {
                 return Err(ReassignmentError::Duplicate);
             }
-            if records.len() == MAX_CHANGES {
+            if records.len() >= MAX_CHANGES {
                 return Err(ReassignmentError::TooMany);
             }
             let record = alter(image, settings, request, command.allow_replication_factor_change)?;
-            let bytes = record.as_ref().map_or(0, Record::encoded_len);
+            let new = record.map_or_else(Vec::new, |record| with_refill(image, settings, record, Permission::Setting));
+            let bytes = new.iter().map(Record::encoded_len).sum();
             let rest = bytes_left.checked_sub(bytes).ok_or(ReassignmentError::TooMany)?;
-            headroom.take_for_topics(record.as_slice())?;
+            // A refill only changes an existing state, which needs no further capacity.
+            headroom.take_for_topics(&new[new.len().saturating_sub(1)..])?;
             bytes_left = rest;
-            records.extend(record);
+            records.extend(new);
             Ok(())
         })
         .collect();

@@ -283,6 +283,7 @@ impl Image {
         let topic = self.topic_of(id)?;
         self.partition_count -= topic.partitions.len();
         self.bucket_state_count -= topic.bucket_state_count();
+        self.restoring_count -= topic.restoring_count();
         // From the end, so that the sorted lists of the index move no entries.
         for (index, partition) in topic.partitions.iter().enumerate().rev() {
             let key = TopicIdPartition { topic: topic.id, partition: index as i32 };

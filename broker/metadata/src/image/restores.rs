@@ -5,7 +5,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use odradek_model::{Offset, SnapshotName, Timestamp, TopicId, TopicName};
+use odradek_model::{BackupPhase, Offset, SnapshotName, Timestamp, TopicId, TopicIdPartition, TopicName};
 
 use super::apply::{inconsistent, uuid};
 use super::{ApplyError, Image};
@@ -162,10 +162,30 @@ impl Image {
         self.cluster_restore().is_some_and(|restore| restore.stage != RestoreStage::Done)
     }
 
-    /// Whether the restore of the cluster or of a topic is in the stage in which replicas download their backups.
+    /// Whether replicas have to download their backups, for a refill or for the restore of the cluster or of a topic. Takes
+    /// constant time.
     pub fn awaits_downloads(&self) -> bool {
         self.cluster_restore().is_some_and(|restore| restore.stage == RestoreStage::Downloading)
             || self.topic_restore_in(RestoreStage::Downloading).is_some()
+            || (self.restoring_count > 0 && !self.is_restoring())
+    }
+
+    /// Whether a running restore, of the cluster or of this topic alone, has created the topic.
+    pub(crate) fn is_restoring_topic(&self, id: TopicId) -> bool {
+        self.is_restoring() || self.topic_restore_in(RestoreStage::Downloading).is_some_and(|restore| restore.id == id)
+    }
+
+    /// Whether the partition is in the phase `Restoring` because of an unclean election. Only its leader downloads the backup.
+    pub fn is_refilling(&self, key: TopicIdPartition) -> bool {
+        self.bucket_state(key).is_some_and(|state| state.phase == BackupPhase::Restoring)
+            && !self.is_restoring_topic(key.topic)
+    }
+
+    /// The partitions that [are being refilled](Self::is_refilling). Takes constant time unless some partition is `Restoring`.
+    pub fn refilling_partitions(&self) -> impl Iterator<Item = TopicIdPartition> {
+        let topics = self.topics().take_while(|_| self.restoring_count > 0);
+        let states = topics.filter(|topic| !self.is_restoring_topic(topic.id)).flat_map(|topic| topic.bucket_states());
+        states.filter(|(_, state)| state.phase == BackupPhase::Restoring).map(|(key, _)| key)
     }
 
     pub(super) fn change_cluster_restore(

@@ -191,7 +191,9 @@ impl Image {
         let before = topic.bucket_state_count();
         for (index, state) in (first..).zip(new) {
             let states = topic.tiered.get_or_insert_default();
+            self.restoring_count += usize::from(state.phase == BackupPhase::Restoring);
             if index < before {
+                self.restoring_count -= usize::from(states[index].phase == BackupPhase::Restoring);
                 states[index] = Arc::new(state);
             } else {
                 states.push_back_mut(Arc::new(state));

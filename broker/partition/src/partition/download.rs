@@ -4,12 +4,17 @@
 //! Each replica does this by itself, and none leads or follows before all have finished. Replication never compares these
 //! records, so every byte that is appended here has to follow from the backup alone. The progress is not stored: after a
 //! restart of the broker, the replica empties its log and begins again. This module must not read the bucket.
+//!
+//! In a *refill* after an unclean election, only the elected replica downloads, and only if its log ends below the backup.
 
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
 use odradek_log::{AbortedTransaction, LogError};
-use odradek_model::{BackupPhase, BucketState, ObjectName, Offset, PARTITION_EPOCH_JUMP, TieredObjects, Timestamp};
+use odradek_model::{
+    BackupPhase, BucketState, LeaderEpoch, ObjectName, Offset, PARTITION_EPOCH_JUMP, TieredObjects, Timestamp,
+    TopicPartition,
+};
 use odradek_records::{Batch, BatchBuilder, BatchHeader, BatchOptions, Batches, HEADER_BYTES};
 
 use super::restore::{RestoreError, closing_marker};
@@ -59,6 +64,7 @@ pub struct DownloadJob {
     stage: DownloadStage,
     log_start: Offset,
     chain: TieredObjects,
+    refill_epoch: Option<LeaderEpoch>,
     object: DownloadedObject,
     planted: Planted,
 }
@@ -146,8 +152,9 @@ impl DownloadJob {
         let TieredObjects { head, is_adopted, .. } = self.chain;
         let later_aborts = self.object.aborted.iter().filter(|aborted| aborted.last_offset >= head.name.end);
         let aborting: BTreeSet<_> = later_aborts.map(|aborted| aborted.producer_id).collect();
-        // The source has other records at these offsets, so the markers get an epoch that it has not used.
-        let epoch = head.name.leader_epoch.saturating_add(PARTITION_EPOCH_JUMP);
+        // The source has other records at these offsets, so the markers get an epoch that it has not used. No leader writes in
+        // the epoch of a refill, and the next one is higher.
+        let epoch = self.refill_epoch.unwrap_or(head.name.leader_epoch.saturating_add(PARTITION_EPOCH_JUMP));
         let open = self.log.producers().filter(|producer| producer.transaction_start.is_some());
         let mut markers = Vec::new();
         for (offset, producer) in (self.log.log_end_offset()..Offset::MAX).zip(open) {
@@ -176,7 +183,35 @@ impl Partition {
         self.restoring_state().is_some()
     }
 
-    /// Whether this process has written the whole backup to the log and fsynced it, and the replica is still open.
+    /// Decides whether this replica, which is elected in `leader_epoch`, has to download the backup. It keeps a log that reaches
+    /// the backup's end, or that contains records from after the last upload. Repeating the call changes nothing. Requires that no
+    /// job has the log.
+    pub fn begin_refill(&mut self, leader_epoch: LeaderEpoch) {
+        let objects = self.restoring_state().and_then(|state| state.objects);
+        let Some(TieredObjects { head, .. }) = objects.filter(|_| self.refill_epoch < Some(leader_epoch)) else {
+            return;
+        };
+        let log_end = self.log.log_end_offset();
+        let is_newer = self.log.epoch_at(log_end - 1).is_some_and(|epoch| epoch > head.name.leader_epoch);
+        let keeps_log = log_end >= head.name.end || is_newer;
+        self.refill_epoch = Some(leader_epoch);
+        self.download = if keeps_log { DownloadStage::Complete } else { DownloadStage::NotStarted };
+        if !keeps_log {
+            let TopicPartition { topic, partition } = &self.id.topic_partition;
+            tracing::warn!(
+                %topic, partition, log_end, backup_end = head.name.end, uploaded_ms = head.created_ms,
+                "the elected replica lacks records; refilling it from the backup, and giving up all later records"
+            );
+        }
+    }
+
+    /// The leader epoch of the last [`Self::begin_refill`], to which [`Self::is_downloaded`] refers.
+    pub fn refill_epoch(&self) -> Option<LeaderEpoch> {
+        self.refill_epoch
+    }
+
+    /// Whether this process has written the whole backup to the log and fsynced it, or a refill has kept the log, and the replica
+    /// is still open.
     pub fn is_downloaded(&self) -> bool {
         self.download == DownloadStage::Complete && self.closed.is_none()
     }
@@ -201,7 +236,7 @@ impl Partition {
             return DownloadStep::Checkpoint;
         }
         let is_next = self.download_position().is_some_and(|next| (object.name.base..object.name.end).contains(&next));
-        let state = self.restoring_state().filter(|_| is_next);
+        let state = self.restoring_state().filter(|state| is_next && state.generation == object.name.generation);
         let Some((log_start, Some(chain))) = state.map(|state| (state.log_start.0, state.objects)) else {
             return DownloadStep::Done;
         };
@@ -212,13 +247,14 @@ impl Partition {
                 self.request_checkpoint(true, false);
                 return DownloadStep::Checkpoint;
             }
-            if log_start == 0 {
+            // Before a refill, even an empty log may have leader epochs.
+            if log_start == 0 && self.refill_epoch.is_none() {
                 self.download = DownloadStage::Appending(0);
             }
         }
         let log = self.log.take().expect("the caller waits for the running job");
-        let (stage, object) = (self.download, object.clone());
-        DownloadStep::Run(Box::new(DownloadJob { log, stage, log_start, chain, object, planted: self.planted }))
+        let (stage, refill_epoch, object, planted) = (self.download, self.refill_epoch, object.clone(), self.planted);
+        DownloadStep::Run(Box::new(DownloadJob { log, stage, log_start, chain, refill_epoch, object, planted }))
     }
 
     /// Takes the log back from a job. The effects have to be carried out even after an error.

@@ -37,6 +37,7 @@ impl Partition {
             tiered_state: self.tiered_state.clone(),
             backup: self.backup.clone(),
             download: self.download,
+            refill_epoch: self.refill_epoch,
             has_head_epochs: self.has_head_epochs,
             waits: Waits::default(),
             closed: self.closed,

@@ -180,6 +180,34 @@ fn replicas_give_up_their_roles_when_the_download_begins_again() {
 }
 
 #[test]
+fn a_refill_replaces_only_a_log_that_ends_below_the_backup() {
+    let mut test = Download::new(0, false);
+    test.replicas.on(0).begin_refill(7);
+    test.write(0, 0);
+    // The next election finds a part of the records, and the one after it finds all.
+    test.replicas.on(0).begin_refill(9);
+    assert_eq!(test.replicas.on(0).download_position(), Some(0));
+    test.write(0, 0);
+    test.replicas.on(0).begin_refill(9);
+    test.write(0, 1);
+    test.replicas.on(0).begin_refill(11);
+    assert!(test.replicas.on(0).is_downloaded() && test.replicas.on(0).refill_epoch() == Some(11));
+    test.publish(BucketPhase::Backup(BackupPhase::Uploading));
+    assert_eq!(test.replicas.batches(0)[6..], [(21, 9), (22, 9)], "the markers have the epoch of their election");
+}
+
+#[test]
+fn a_refill_keeps_a_short_log_with_records_that_are_newer_than_the_backup() {
+    let mut test = Download::new(0, false);
+    test.publish(BucketPhase::Backup(BackupPhase::Uploading));
+    test.replicas.append(0, 1);
+    let partition = test.replicas.on(0);
+    partition.set_bucket_state(Some(Arc::new(test.state)), MARKER_EPOCH + 3);
+    partition.begin_refill(MARKER_EPOCH + 3);
+    assert!(partition.is_downloaded() && partition.log_end_offset() == 1);
+}
+
+#[test]
 fn only_the_next_object_of_a_running_restore_is_written() {
     let mut test = Download::new(0, false);
     assert_eq!([1, 0, 0, 1, 0, 1].map(|object| test.write(0, object)), [0, 1, 0, 1, 0, 0]);

@@ -209,6 +209,16 @@ impl Replica {
         self.lock().is_downloaded()
     }
 
+    /// See [`odradek_partition::Partition::begin_refill`]. Blocks.
+    pub fn begin_refill(self: &Arc<Self>, leader_epoch: LeaderEpoch) {
+        self.with_log(|partition| partition.begin_refill(leader_epoch));
+    }
+
+    /// See [`odradek_partition::Partition::refill_epoch`]. Does no I/O.
+    pub fn refill_epoch(&self) -> Option<LeaderEpoch> {
+        self.lock().refill_epoch()
+    }
+
     /// See [`odradek_partition::Partition::download_position`]. Does no I/O.
     pub fn download_position(&self) -> Option<Offset> {
         self.lock().download_position()

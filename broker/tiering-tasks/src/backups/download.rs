@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
-use odradek_model::{BackupPhase, BucketState, ObjectEntry, Offset, TopicIdPartition};
+use odradek_model::{BackupPhase, BucketState, LeaderEpoch, ObjectEntry, Offset, TopicIdPartition};
 use odradek_partition::DownloadedObject;
 use odradek_platform::task_set::TaskSet;
 use odradek_platform::threads::{ThreadPool, finished};
@@ -28,6 +28,12 @@ const MAX_REQUESTS: usize = 16;
 const THREADS: usize = 8;
 /// A replica may be opened without new metadata, so a restore looks for further replicas at this interval.
 const SCAN_INTERVAL: Duration = Duration::from_millis(250);
+
+/// The pause after a failed attempt of a refill. Other downloads get their turn between the attempts.
+const REFILL_BACKOFF: Duration = Duration::from_secs(1);
+
+/// A replica that has to download this state. The leader epoch is present in a refill.
+type PendingDownload = (TopicIdPartition, Arc<BucketState>, Option<LeaderEpoch>);
 
 /// The downloads of one broker.
 #[derive(Debug, Default)]
@@ -53,11 +59,11 @@ impl Downloads {
             });
             while context.replicas.image().awaits_downloads() {
                 let mut running = TaskSet::<()>::default();
-                for (key, state) in self.scan(&context.replicas) {
+                for pending in self.scan(&context.replicas) {
                     if running.len() == MAX_REQUESTS {
                         running.join_next().await.transpose().expect("no download panics");
                     }
-                    running.spawn(Arc::clone(&downloader).download(key, state));
+                    running.spawn(Arc::clone(&downloader).download(pending));
                 }
                 running.join_all().await;
                 tokio::time::sleep(SCAN_INTERVAL).await;
@@ -72,17 +78,27 @@ impl Downloads {
     }
 
     /// Returns the replicas that have to download, and reports the first one that cannot. No download may be running.
-    fn scan(&self, replicas: &Replicas) -> Vec<(TopicIdPartition, Arc<BucketState>)> {
+    fn scan(&self, replicas: &Replicas) -> Vec<PendingDownload> {
         let (image, mut pending, mut problems) = (replicas.image(), Vec::new(), BTreeMap::new());
+        let mut failed = Vec::new();
         for topic in replicas.topics() {
             for (partition, replica) in (0..).zip(&topic.partitions) {
                 let key = TopicIdPartition { topic: topic.id, partition };
                 let Some(state) = image.bucket_state(key).filter(|state| state.phase == BackupPhase::Restoring) else {
                     continue;
                 };
-                let replica = replica.as_deref();
-                if replica.and_then(Replica::download_position).is_some() {
-                    pending.push((key, Arc::clone(state)));
+                let refill = image.partition(key).filter(|_| image.is_refilling(key));
+                if refill.is_some_and(|partition| partition.leader != Some(replicas.id)) {
+                    continue;
+                }
+                let (replica, refill_epoch) = (replica.as_deref(), refill.map(|partition| partition.leader_epoch));
+                let is_due = |replica: &Replica| {
+                    replica.download_position().is_some()
+                        || (replica.refill_epoch() < refill_epoch && !replica.is_offline())
+                };
+                if replica.is_some_and(is_due) {
+                    pending.push((key, Arc::clone(state), refill_epoch));
+                    failed.extend(self.problems.lock().get(&key).map(|problem| (key, problem.clone())));
                 } else if problems.is_empty()
                     && (replica.is_some_and(Replica::is_offline) || topic.offline.contains(&partition))
                 {
@@ -94,6 +110,7 @@ impl Downloads {
                 }
             }
         }
+        problems.extend(failed);
         *self.problems.lock() = problems;
         pending
     }
@@ -109,18 +126,26 @@ struct Downloader {
 
 impl Downloader {
     /// Retries until the replica needs no more objects. A failing partition keeps its turn, since the restore needs all of them.
-    async fn download(self: Arc<Self>, key: TopicIdPartition, state: Arc<BucketState>) {
+    /// A failing refill returns instead, so that it does not keep the other partitions offline.
+    async fn download(self: Arc<Self>, (key, state, refill_epoch): PendingDownload) {
         let Some(replica) = self.context.replicas.replica(key) else { return };
+        if let Some(epoch) = refill_epoch {
+            let replica = Arc::clone(&replica);
+            finished(self.threads.run(move || replica.begin_refill(epoch))).await;
+        }
+        let is_outdated = |epoch| {
+            self.context.replicas.image().partition(key).is_none_or(|partition| partition.leader_epoch != epoch)
+        };
         let (back_off, mut wait) = (BackOff::new(&self.context.settings), Duration::ZERO);
         let mut reader = ChainReader::new(&self.context.bucket, &self.budget, key, &state);
-        while let Some(offset) = replica.download_position() {
+        while let Some(offset) = replica.download_position().filter(|_| !refill_epoch.is_some_and(is_outdated)) {
             let Err(error) = Box::pin(self.download_object(&replica, &mut reader, offset)).await else {
                 wait = Duration::ZERO;
                 self.downloads.problems.lock().remove(&key);
                 continue;
             };
             reader.reset();
-            if wait.is_zero() {
+            if !self.downloads.problems.lock().contains_key(&key) {
                 tracing::warn!(
                     topic = %replica.topic, partition = replica.index, offset, %error,
                     "download of a backup failed; backing off"
@@ -130,6 +155,9 @@ impl Downloader {
             let problem =
                 format!("cannot download the offsets {offset} to {last} of {topic}-{}: {error}", key.partition);
             self.downloads.problems.lock().insert(key, problem);
+            if refill_epoch.is_some() {
+                return tokio::time::sleep(REFILL_BACKOFF).await;
+            }
             wait = back_off.after(wait);
             tokio::time::sleep(wait).await;
         }
@@ -144,6 +172,7 @@ impl Downloader {
     ) -> Result<(), String> {
         let (object, permit) = reader.read(offset).await.map_err(|error| match error {
             RemoteError::Unavailable(reason) => reason,
+            error if replica.refill_epoch().is_some() => format!("{error}; restore the object"),
             error => format!("{error}; restore the object, or begin the restore again"),
         })?;
         let (manager, replica) = (Arc::clone(&self.context.replica_manager), Arc::clone(replica));

@@ -146,6 +146,10 @@ impl Attempt<'_> {
         let parts = &self.manager.parts;
         let time_ms = parts.clock.now_ms();
         let first = self.committed_image().await?;
+        // Its leader may keep a log that is longer than the backup.
+        if let Some(key) = first.refilling_partitions().next() {
+            return Ok(Err(format!("{}: it is being refilled from its backup", partition_name(&first, key))));
+        }
         let keys: Vec<_> = FlushStage::ALL.iter().flat_map(|stage| stage.partitions(&first)).collect();
         let (leaders, coordinators) = match (leaders_of(&first, &keys), leaders_of(&first, &journals(&first))) {
             (Ok(leaders), Ok(coordinators)) => (leaders, coordinators),

@@ -10,6 +10,7 @@
 //! 3. `downloading` waits until all replicas have downloaded the backups, and lowers the offsets of groups.
 mod copying;
 mod downloading;
+pub(super) mod refills;
 mod space;
 
 use std::sync::Arc;

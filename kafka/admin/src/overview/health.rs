@@ -182,7 +182,10 @@ impl Survey<'_> {
         let (brokers, backup) = self.brokers(layout).await;
         let moves = self.moves(layout).await;
         let minimums = self.min_in_sync(&layout.topics).await;
-        let problems = problems(&layout.topics, &brokers, &moves, &minimums);
+        let mut problems = problems(&layout.topics, &brokers, &moves, &minimums);
+        if let Some(offline) = problems.iter_mut().find(|problem| problem.kind == ProblemKind::Offline) {
+            offline.next_step += &lost_volume_step(backup.as_ref());
+        }
         let partitions = layout.topics.iter().map(|topic| topic.partitions.len()).sum();
         Health {
             summary: summary(&problems, partitions),
@@ -301,6 +304,19 @@ impl Affected {
         let (summary, next_step) = (format!("{subject} {what}"), format!("{consequence} {step}"));
         Some(Problem { kind, summary, next_step, broker: None, partitions, examples, details: Vec::new(), since: None })
     }
+}
+
+/// What to do about partitions that stay without a leader because their records are lost, and what that costs.
+fn lost_volume_step(backup: Option<&Backup>) -> String {
+    let outcome = if backup.is_some_and(|backup| backup.enabled) {
+        "A partition of a protected topic is then refilled from its backup, and loses the records since its last upload."
+    } else {
+        "Without a backup, a partition then loses all records that neither the elected replica nor tiered storage contains."
+    };
+    format!(
+        " If a volume with the only copy of some records is lost, the controller elects no leader by itself: restore the \
+         volume, or give it up with `kafka-leader-election.sh --election-type unclean`. {outcome}"
+    )
 }
 
 /// `broker 1`, or `brokers 1, 2 and 3`.
@@ -570,6 +586,13 @@ mod tests {
         assert_eq!(summary(&found, 21), "1 partition has no leader");
         assert!(found[0].next_step.ends_with("Start brokers 1 and 2."), "{}", found[0].next_step);
         assert_eq!((found.len(), found[1].examples.len()), (4, EXAMPLES));
+    }
+
+    #[test]
+    fn the_step_for_a_lost_volume_promises_a_refill_only_with_a_backup() {
+        let step = |enabled| lost_volume_step(Some(&Backup { enabled, ..Backup::default() }));
+        assert!(step(true).contains("refilled from its backup") && step(true).contains("--election-type unclean"));
+        assert!(!step(false).contains("refilled") && !lost_volume_step(None).contains("refilled"));
     }
 
     #[test]

@@ -273,7 +273,8 @@ pub fn refill_obstacle(
             reason: MISSING,
             message: format!(
                 "the volume of broker {broker} is missing, and no other broker has all records of {lost} partition(s): \
-                 {}; restore the volume, or give these records up with the annotation {annotation}=\"{request}\"",
+                 {}; restore the volume, or give these records up with the annotation {annotation}=\"{request}\" \
+                 and an unclean election; a partition with a backup then loses only the records since its last upload",
                 named.join(", ")
             ),
             stalled: true,

@@ -12,8 +12,9 @@ use odradek_objects::Operation;
 use odradek_records::{BatchBuilder, BatchOptions};
 use odradek_wire::client::Connection;
 use odradek_wire::messages::{
-    ApiVersionsRequest, ConfigResourceType, DeleteRecordsPartition, DeleteRecordsRequest, DeleteRecordsTopic,
-    DeleteTopicState, DeleteTopicsRequest,
+    AlterPartitionReassignmentsRequest, ApiVersionsRequest, ConfigResourceType, DeleteRecordsPartition,
+    DeleteRecordsRequest, DeleteRecordsTopic, DeleteTopicState, DeleteTopicsRequest, ElectionType,
+    ReassignablePartition, ReassignableTopic,
 };
 use odradek_wire::requests;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
@@ -234,5 +235,32 @@ async fn a_backup_merges_no_deleted_records_into_a_new_object() {
     tiered.until_backed_up().await;
     let objects: Vec<_> = tiered.store.objects().into_iter().map(|object| object.offsets).collect();
     assert!(objects.contains(&(0..4)) && objects.contains(&(4..6)) && !objects.contains(&(0..6)), "{objects:?}");
+    tiered.cluster.kill_all().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_partition_that_has_lost_its_records_is_refilled_although_a_replica_stays_down() {
+    let mut tiered = TieredCluster::three_brokers(&ALL_TOPICS).await;
+    let [_, lost, empty] = tiered.controller_first().await;
+    tiered.create(&[lost], &[]).await;
+    tiered.write(0..6).await;
+    tiered.until_backed_up().await;
+    tiered.shut_down(lost).await;
+    let partitions = vec![ReassignablePartition {
+        partition_index: 0,
+        replicas: Some(vec![empty as i32, lost as i32]),
+        expected_replicas: Vec::new(),
+    }];
+    let topics = vec![ReassignableTopic { name: "t".into(), partitions }];
+    let reassignment = AlterPartitionReassignmentsRequest { topics, ..AlterPartitionReassignmentsRequest::default() };
+    assert_eq!(tiered.client().await.call(reassignment).await.unwrap().responses[0].partitions[0].error_code, 0);
+    tiered.elect(ElectionType::Unclean, empty).await;
+    tiered.until_fetch_returns_records(empty, 0).await;
+    tiered.assert_readable(empty, 0..6).await;
+
+    tiered.restart(lost).await;
+    tiered.write(6..8).await;
+    tiered.move_to(&[lost]).await;
+    tiered.assert_readable(lost, 0..8).await;
     tiered.cluster.kill_all().await;
 }

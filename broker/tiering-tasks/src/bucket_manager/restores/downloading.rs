@@ -21,17 +21,17 @@ const FLUSH_TIMEOUT: Duration = Duration::from_secs(30);
 const START_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The partitions about which each broker is asked.
-type Requests = BTreeMap<BrokerId, Vec<(TopicIdPartition, LeaderEpoch)>>;
+pub(super) type Requests = BTreeMap<BrokerId, Vec<(TopicIdPartition, LeaderEpoch)>>;
 
 /// The combined responses of the brokers.
 #[derive(Default)]
-struct Responses {
+pub(super) struct Responses {
     /// The brokers that have completed the step for each partition, with the epochs of the processes that responded.
     completed: BTreeMap<TopicIdPartition, Vec<(BrokerId, BrokerEpoch)>>,
     /// The results of those brokers.
-    results: BTreeMap<(TopicIdPartition, BrokerId), i64>,
+    pub(super) results: BTreeMap<(TopicIdPartition, BrokerId), i64>,
     /// The first problem that a broker with unfinished partitions has reported.
-    problem: Option<String>,
+    pub(super) problem: Option<String>,
 }
 
 /// Commits the finished downloads. Once none is left, lowers the offsets of groups, and ends the restore of the cluster.
@@ -160,7 +160,7 @@ fn backed_up_offsets_partitions(image: &Image) -> Vec<TopicIdPartition> {
 }
 
 /// Asks the brokers in parallel. A broker that does not respond has completed nothing, and is asked again in the next round.
-async fn ask_brokers(parts: &ManagerParts, kind: i8, requests: Requests) -> Responses {
+pub(super) async fn ask_brokers(parts: &ManagerParts, kind: i8, requests: Requests) -> Responses {
     let requests: Vec<_> = requests.into_iter().collect();
     let ask = |index: usize| {
         let response = parts.steps.ask(requests[index].0, kind, &requests[index].1);

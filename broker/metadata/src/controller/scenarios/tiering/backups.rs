@@ -307,6 +307,67 @@ fn a_restore_waits_for_an_absent_volume_and_refills_none_after_its_end() {
     assert_eq!((cluster.tiered().phase, cluster.partition("t", 0).leader), (Backup(Uploading), None));
 }
 
+/// The topic `t` with a backup from 0 to 10. The last replica that had its records is down for ever.
+fn with_lost_leader(replicas: &[i32], is_unclean: &str) -> Cluster {
+    let mut cluster = with_store();
+    cluster.topic("t", &[replicas], &[("min.insync.replicas", "1")]);
+    assert!(cluster.takes_effect(ON) && cluster.commit(&cluster.uploaded_to(10)));
+    cluster.propose("t", &[1]).expect("the followers fall behind");
+    cluster.set(1, BrokerState::Fenced);
+    cluster.alter("t", "unclean.leader.election.enable", Some(is_unclean)).expect("a valid setting");
+    cluster
+}
+
+fn refilled(cluster: &Cluster) -> AlterBackup {
+    AlterBackup::Refilled(BTreeMap::from([(cluster.key("t", 0), cluster.partition("t", 0).leader_epoch)]))
+}
+
+#[test]
+fn a_refill_waits_only_for_the_current_leader_and_keeps_the_backup() {
+    let mut cluster = with_lost_leader(&[1, 2, 3], "false");
+    let objects = cluster.tiered().objects;
+    cluster.elect(ElectionKind::Unclean, "t").expect("elected");
+    assert!(cluster.image.awaits_downloads() && cluster.image.refilling_partitions().eq([cluster.key("t", 0)]));
+    assert!(!cluster.commit(&BucketState { generation: 3, objects: None, ..cluster.tiered() }));
+
+    let late = refilled(&cluster);
+    replace_volume(&mut cluster, 2);
+    assert_eq!(cluster.partition("t", 0).leader, None, "the next election needs a person too");
+    cluster.elect(ElectionKind::Unclean, "t").expect("elected");
+    let epoch = cluster.partition("t", 0).leader_epoch;
+    assert!(!cluster.takes_effect(late) && cluster.takes_effect(refilled(&cluster)));
+    assert_eq!((cluster.tiered().phase, cluster.tiered().objects), (Backup(Uploading), objects));
+    assert_eq!((cluster.partition("t", 0).leader_epoch, cluster.partition("t", 0).unclean_epoch), (epoch + 1, epoch));
+    assert!(!cluster.image.awaits_downloads() && !cluster.takes_effect(refilled(&cluster)));
+}
+
+#[test]
+fn an_automatic_election_refills_only_a_lost_or_a_new_replica() {
+    let mut intact = with_lost_leader(&[1, 2], "true");
+    assert!(intact.takes_effect(ControllerCommand::ElectLeaderless));
+    let [mut lost, mut moved] = [(); 2].map(|()| with_lost_leader(&[1], "true"));
+    replace_volume(&mut lost, 1);
+    moved.reassign("t", Some(&[2])).expect("reassigned");
+    for (mut cluster, phase) in [(intact, Uploading), (lost, Restoring), (moved, Restoring)] {
+        assert_eq!((cluster.tiered().phase, cluster.image.leaderless_count()), (Backup(phase), 0));
+        cluster.delete_topic();
+        assert!(!cluster.image.awaits_downloads());
+    }
+}
+
+#[test]
+fn disabled_copying_ends_or_prevents_a_refill_even_during_a_conflict() {
+    for is_early in [false, true] {
+        let mut cluster = with_lost_leader(&[1, 2], "false");
+        assert!(cluster.finds_unknown(1, 1));
+        cluster.alter("t", "remote.log.copy.disable", Some(&is_early.to_string())).expect("a valid setting");
+        cluster.elect(ElectionKind::Unclean, "t").expect("elected");
+        assert_eq!(cluster.image.awaits_downloads(), !is_early);
+        cluster.alter("t", "remote.log.copy.disable", Some("true")).expect("a valid setting");
+        assert_eq!((cluster.tiered().phase, cluster.tiered().tiered_end()), (Backup(Uploading), 10));
+    }
+}
+
 #[test]
 fn a_kept_topic_stays_in_its_accounts_allowance_and_is_forgotten_only_after_its_release() {
     let mut cluster = with_store();
