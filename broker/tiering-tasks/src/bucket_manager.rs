@@ -10,6 +10,7 @@
 //! the `cuts` precedes each snapshot, or else a `flush`. The `restores` of topics run beside the deletions, but nothing runs beside the restore of
 //! the cluster.
 mod adoption;
+mod backup_choice;
 mod cuts;
 mod deletions;
 mod flush;
@@ -24,8 +25,8 @@ use std::sync::Arc;
 
 use odradek_metadata::{BrokerSettings, BucketConflict, Image};
 use odradek_model::{
-    ADOPT_STALL_ID, BACKUP_ENABLE, BrokerId, ControllerEpoch, MonotonicTime, Planted, RESUME_STALL_ID,
-    TRANSACTIONS_TOPIC, Timestamp, TopicId, TopicName,
+    ADOPT_STALL_ID, BrokerId, ControllerEpoch, MonotonicTime, Planted, RESUME_STALL_ID, TRANSACTIONS_TOPIC, Timestamp,
+    TopicId, TopicName,
 };
 use odradek_peers::controller::{ControllerError, ControllerHandle};
 use odradek_platform::clock::{Clock, Random};
@@ -71,7 +72,7 @@ pub struct ManagerParts {
 /// What the active controller knows about the cluster's backup.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct BackupStatus {
-    /// Whether `remote.log.backup.enable` is true.
+    /// Whether `remote.log.backup.enable` is true, by the controller's configuration or else by the metadata.
     pub is_enabled: bool,
     /// The recovery point of the newest snapshot, if this controller has uploaded it and has proven one.
     pub recovery_point_ms: Option<Timestamp>,
@@ -240,7 +241,7 @@ impl BucketManager {
     }
 
     fn is_backup_enabled(&self) -> bool {
-        self.parts.settings.number(BACKUP_ENABLE) != 0
+        backup_choice::is_enabled(&self.parts)
     }
 
     /// The term that should be running now.
@@ -249,8 +250,10 @@ impl BucketManager {
         let status = status.borrow();
         let (is_backup_enabled, is_restoring) = (self.is_backup_enabled(), image.is_restoring());
         // An image of the controller's own epoch contains everything that earlier controllers have committed.
-        let is_active =
-            status.is_controller && image.epoch() == status.epoch && (image.uses_tiering() || is_backup_enabled);
+        let is_current = status.is_controller && image.epoch() == status.epoch;
+        // Even a cluster without topics has to store that its backup has ended.
+        let is_active = is_current
+            && (image.uses_tiering() || is_backup_enabled || backup_choice::stored(&self.parts) == Some(true));
         is_active.then(|| Term {
             epoch: status.epoch,
             conflict: image.bucket_conflict(),
@@ -279,6 +282,7 @@ impl BucketManager {
         let age_from_ms = Some(self.parts.clock.now_ms());
         self.progress.lock().age_from_ms = age_from_ms;
         if term.is_restoring {
+            backup_choice::store(self).await;
             return Box::pin(restores::restore_cluster(self)).await;
         }
         let (snapshot_at, rounds) = (Some(self.parts.clock.monotonic()), Rounds::new(&self.parts.metadata.image()));
@@ -310,7 +314,7 @@ impl BucketManager {
                 Box::pin(snapshots::inherit_age(self)).await;
             }
         };
-        tokio::join!(biased; age, snapshots::run(self, term, &uploaded), objects, first_backup, Box::pin(restores::refills::run(self)));
+        tokio::join!(biased; backup_choice::store(self), age, snapshots::run(self, term, &uploaded), objects, first_backup, Box::pin(restores::refills::run(self)));
     }
 
     /// Fails if the term has ended, although [`Self::run`] has not noticed that yet.

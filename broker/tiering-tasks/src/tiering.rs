@@ -259,8 +259,13 @@ impl Tiering {
         // An outage stalls each partition, which must not hide the other problems.
         let stalled: Vec<String> = stalls.iter().filter_map(describe).take(MAX_PROBLEMS).collect();
         let unsecured = self.context.replicas.folder.unsecured_problems();
+        let contradiction = self.bucket_manager.contradicting_backup_setting();
         let report = self.context.report.lock();
-        let problems = report.blocked.values().chain(&bucket.unreadable).chain(&bucket_manager.problems);
+        let problems = contradiction
+            .iter()
+            .chain(report.blocked.values())
+            .chain(&bucket.unreadable)
+            .chain(&bucket_manager.problems);
         let problem_count = problems.clone().count() + stalls.len() + unsecured.len();
         let problems = problems.chain(&stalled).chain(&unsecured).take(MAX_PROBLEMS).cloned().collect();
         TieringStatus {

@@ -62,8 +62,8 @@ struct BrokerTemplate {
 }
 
 impl BrokerTemplate {
-    fn enable_backup(&mut self) -> anyhow::Result<()> {
-        let enabled = (BACKUP_ENABLE.to_owned(), "true".to_owned());
+    fn set_backup(&mut self, is_enabled: bool) -> anyhow::Result<()> {
+        let enabled = (BACKUP_ENABLE.to_owned(), is_enabled.to_string());
         self.settings = settings(self.settings.configured.clone().into_iter().chain([enabled]))?;
         Ok(())
     }
@@ -126,11 +126,15 @@ impl Plan {
             (None, None) => equal_brokers(options, &security, settings).await?,
         };
         if all_topics {
-            brokers.iter_mut().try_for_each(|(template, _)| template.enable_backup())?;
+            brokers.iter_mut().try_for_each(|(template, _)| template.set_backup(true))?;
         }
         let has_backup = brokers.iter().any(|(template, _)| template.settings.number(BACKUP_ENABLE) != 0);
         if !has_backup && store.is_some() {
             check_no_backup(folder)?;
+            if has_data(folder) {
+                // Brokers without the setting would continue a backup that the user has given up.
+                brokers.iter_mut().try_for_each(|(template, _)| template.set_backup(false))?;
+            }
         }
         let count = u16::try_from(brokers.len())?;
         let http = bind_each(options.http, count).await?;

@@ -27,6 +27,11 @@ const MAX_BATCH_RECORDS: usize = 10_000;
 /// A command of the bucket manager. It has to be repeated as long as the reply is [`CommandProgress::Incomplete`].
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum AlterBackup {
+    /// Stores the value of `remote.log.backup.enable` that the controller's configuration specifies.
+    StoreChoice {
+        /// Whether the cluster has a backup.
+        is_enabled: bool,
+    },
     /// If enabled, begins the missing backups, and drops the backup of each topic with `remote.log.copy.disable`.
     /// Otherwise drops all backups. Does nothing during a bucket conflict or the restore of the cluster.
     Switch {
@@ -107,6 +112,7 @@ pub(super) fn decide(
 ) -> Decision<Result<CommandProgress, String>> {
     let complete = |records: Vec<Record>| Decision { records, reply: CommandProgress::Complete };
     let outcome = match command {
+        AlterBackup::StoreChoice { is_enabled } => Ok(complete(store_choice(image, *is_enabled))),
         AlterBackup::Switch { .. } if image.bucket_conflict().is_some() || image.is_restoring() => {
             Ok(complete(Vec::new()))
         }
@@ -135,6 +141,12 @@ pub(super) fn decide(
         Ok(decision) => decision.map(Ok),
         Err(reason) => Decision { records: Vec::new(), reply: Err(reason) },
     }
+}
+
+fn store_choice(image: &Image, is_enabled: bool) -> Vec<Record> {
+    let mut bucket = image.bucket().clone();
+    let old = bucket.is_backup_enabled.replace(is_enabled);
+    if old == Some(is_enabled) { Vec::new() } else { vec![bucket.record()] }
 }
 
 fn first_batch(mut all: impl Iterator<Item = Record>) -> Decision<CommandProgress> {

@@ -84,7 +84,7 @@ pub(super) fn decide(
 }
 
 fn alter(image: &Image, settings: &ControllerSettings, command: &AlterBucket) -> Result<Vec<Record>, &'static str> {
-    if !image.uses_tiering() && !settings.is_enabled(BACKUP_ENABLE) {
+    if !image.uses_tiering() && !settings.is_enabled(BACKUP_ENABLE) && image.bucket().is_backup_enabled != Some(true) {
         return Err("the cluster has neither tiered topics nor backups");
     }
     let current_conflict = image.bucket_conflict().map(|conflict| conflict.id);

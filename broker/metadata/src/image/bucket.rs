@@ -76,6 +76,9 @@ pub struct BucketImage {
     /// The newest unknown snapshot that was found during the conflict. It is stored because a long conflict makes it
     /// too old to be told from this cluster's own snapshots.
     pub newest_unknown: Option<SnapshotName>,
+    /// The last value of `remote.log.backup.enable` that an active controller has specified. It applies while the controller's
+    /// configuration lacks the setting, so that one forgotten line does not delete the backup.
+    pub is_backup_enabled: Option<bool>,
 }
 
 impl BucketImage {
@@ -113,6 +116,7 @@ impl BucketImage {
                 ConflictReason::BucketAhead => 3,
             }),
             newest_unknown: self.newest_unknown.map(name),
+            is_backup_enabled: self.is_backup_enabled,
         })
     }
 }
@@ -142,6 +146,7 @@ impl Image {
             known_through: record.known_through,
             conflict: reason.map(|reason| BucketConflict { id: record.conflict_id, reason }),
             newest_unknown: record.newest_unknown.as_ref().map(name),
+            is_backup_enabled: record.is_backup_enabled,
         });
         self.keep_unknown("TieredCluster", "", unknown);
         Ok(())

@@ -131,6 +131,7 @@ fn one_of_each() -> Vec<Record> {
             conflict_id: 4,
             conflict_reason: 1,
             newest_unknown: Some(SnapshotNameRecord { number: 5, id: 6 }),
+            is_backup_enabled: None,
         }
         .into(),
         ClusterRestoreRecord {

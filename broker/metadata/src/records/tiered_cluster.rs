@@ -19,6 +19,9 @@ pub struct TieredClusterRecord {
     /// The newest unknown snapshot that was found during the conflict.
     #[prost(message, optional, tag = "5")]
     pub newest_unknown: Option<SnapshotNameRecord>,
+    /// The last value of `remote.log.backup.enable` that an active controller has specified.
+    #[prost(bool, optional, tag = "6")]
+    pub is_backup_enabled: Option<bool>,
 }
 
 /// The name of a snapshot in the bucket.

@@ -20,8 +20,8 @@ use std::collections::BTreeMap;
 
 use odradek_metadata::{AlterBackup, AlterBucket, Image};
 use odradek_model::{
-    ADOPT_STALL_ID, BACKUP_ENABLE, BackupPhase, BucketPhase, RESUME_STALL_ID, TieredPhase, TopicDefaults,
-    TopicIdPartition, TopicOverrides, TopicSettings,
+    ADOPT_STALL_ID, BackupPhase, BucketPhase, RESUME_STALL_ID, TieredPhase, TopicDefaults, TopicIdPartition,
+    TopicOverrides, TopicSettings,
 };
 use odradek_platform::threads::on_blocking_thread;
 use odradek_tiering::PlantedBug;
@@ -169,7 +169,7 @@ async fn read_snapshot_and_skip_ids(parts: &ManagerParts) -> Result<Option<Evide
     }
     let bytes = parts.bucket.get(&key, 0..size).await?;
     let (own, defaults) = (parts.metadata.image(), parts.settings.topic_defaults.clone());
-    let has_backups = parts.settings.number(BACKUP_ENABLE) != 0;
+    let has_backups = super::backup_choice::is_enabled(parts);
     let decode = move || {
         decode_snapshot(&bytes).map(|lost| {
             let checked =
@@ -221,7 +221,7 @@ fn backup_generation(image: &Image, key: TopicIdPartition, has_backups: bool) ->
 
 /// Like [`check_backups`], for a topic that became tiered after the last snapshot. Only the footers show such a switch.
 async fn check_newest_objects(parts: &ManagerParts, trusted: Option<&Evidence>) -> Result<(), ManagerError> {
-    let (image, has_backups) = (parts.metadata.image(), parts.settings.number(BACKUP_ENABLE) != 0);
+    let (image, has_backups) = (parts.metadata.image(), super::backup_choice::is_enabled(parts));
     let topics: Vec<_> = image.topics().map(|topic| (topic.id, topic.name.clone())).collect();
     for (id, topic) in topics {
         // All partitions become tiered together.

@@ -18,8 +18,8 @@ use odradek_metadata::{
     decide,
 };
 use odradek_model::{
-    BucketPhase, BucketState, ClusterId, DELETED_TOPIC_RETENTION, LogStart, ObjectName, Offset, TieredObjects,
-    TieredPhase, TopicId, TopicIdPartition,
+    BACKUP_ENABLE, BucketPhase, BucketState, ClusterId, DELETED_TOPIC_RETENTION, LogStart, ObjectName, Offset,
+    TieredObjects, TieredPhase, TopicId, TopicIdPartition,
 };
 use odradek_objects::{MemoryStore, Operation, StoreErrorKind, StoreFaults};
 use odradek_peers::controller::{CommittedReply, ControllerInbox, ControllerStatus, NodeEvent, channel};

@@ -47,7 +47,7 @@ fn only_all_topics_switches_the_backup_on() {
     let mut off = with_bucket("allTopics: false");
     off.spec.config.insert(BACKUP_ENABLE.into(), json!(true));
     assert!(validated(&off, &observed).errors[0].message.contains("set by spec.tieredStorage.allTopics"));
-    assert!(build::settings_of(&first_workload(&off, &observed).config_map).unwrap().is_empty());
+    assert_eq!(build::settings_of(&first_workload(&off, &observed).config_map).unwrap()[BACKUP_ENABLE], "false");
 }
 
 #[test]

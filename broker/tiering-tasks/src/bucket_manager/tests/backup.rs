@@ -157,6 +157,23 @@ async fn the_objects_of_the_last_cut_stay_until_there_is_a_newer_one() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn only_an_explicit_false_ends_a_backup() {
+    let mut first = Test::backup(30);
+    first.run_for(3).await;
+    assert_eq!(first.image.bucket().is_backup_enabled, Some(true));
+    for (settings, is_kept) in [(&[][..], true), (&[(BACKUP_ENABLE, "false")], false)] {
+        let mut test = Test::with(BucketPhase::Backup(BackupPhase::Uploading), settings);
+        test.decide(&odradek_metadata::AlterBackup::StoreChoice { is_enabled: true }.into());
+        test.set_controller(false);
+        assert_eq!(test.manager.contradicting_backup_setting().is_none(), is_kept);
+        test.set_controller(true);
+        test.run_for(5).await;
+        assert_eq!((test.state().objects.is_some(), test.image.bucket().is_backup_enabled), (is_kept, Some(is_kept)));
+        assert_eq!(test.manager.backup_status().unwrap().is_enabled, is_kept);
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_shorter_interval_ends_the_current_wait() {
     let mut test = Test::new();
     test.set_default("remote.log.snapshot.interval.ms", "9000000");

@@ -192,7 +192,10 @@ pub(super) fn config_map(valid: &ValidatedCluster, broker: &Broker, restore: Opt
     let mut config = listener_security::with_authorization(&broker.config, valid);
     // A rejected `spec.config` may have kept the value of the present file.
     config.remove(BACKUP_ENABLE);
-    config.extend(backup::is_enabled(valid).then(|| (BACKUP_ENABLE.to_owned(), "true".to_owned())));
+    if valid.tiered_storage.is_some() {
+        // Brokers without the line would continue an earlier backup.
+        config.insert(BACKUP_ENABLE.to_owned(), backup::is_enabled(valid).to_string());
+    }
     let file = BrokerConfig {
         cluster_id: &valid.cluster_id,
         broker_id: broker.id,
