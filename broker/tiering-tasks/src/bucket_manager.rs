@@ -14,6 +14,7 @@ mod backup_choice;
 mod cuts;
 mod deletions;
 mod flush;
+mod last_upload;
 mod orphans;
 mod replaced;
 mod requests;

@@ -5,7 +5,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use odradek_metadata::BrokerSettings;
-use odradek_model::{ClusterId, LeaderEpoch, Offset, TopicIdPartition};
+use odradek_model::{ClusterId, LeaderEpoch, Offset, TopicId, TopicIdPartition};
 use odradek_objects::{ObjectStore, StoreUrl};
 use odradek_peers::controller::ControllerHandle;
 use odradek_peers::{ControllerClient, Peers};
@@ -240,6 +240,15 @@ impl Tiering {
     /// The recovery point and the progress of a restore, from memory. `None` unless this broker is the active controller.
     pub fn backup_status(&self) -> Option<BackupStatus> {
         self.bucket_manager.backup_status()
+    }
+
+    /// Uploads the last records of distinct topics that the active controller is about to delete. Returns after at most `timeout`,
+    /// and at once if the last probe of the store has failed.
+    pub async fn upload_before_deletion(&self, topics: &[TopicId], timeout: Duration) {
+        let is_failing = matches!(self.context.report.lock().probe, Some(Err(_)));
+        if !is_failing {
+            Box::pin(self.bucket_manager.upload_before_deletion(topics, timeout)).await;
+        }
     }
 
     /// The reads of records from the bucket.

@@ -1,9 +1,11 @@
 // SPDX-License-Identifier: Apache-2.0
 //! DeleteTopics (20). The controller deletes the topics; brokers delete their replicas when they apply the new
 //! metadata.
+use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::time::Duration;
 
-use odradek_metadata::{DeleteTopicError, DeleteTopics, DeletedTopic, Image, TopicReference};
+use odradek_metadata::{DeleteTopicError, DeleteTopics, DeletedTopic, Image, TopicImage, TopicReference};
 use odradek_model::{SHARE_STATE_TOPIC, TopicId};
 use odradek_security::acl::{CLUSTER_NAME, Operation, ResourceType};
 use odradek_wire::messages::{DeletableTopicResult, DeleteTopicState, DeleteTopicsRequest, DeleteTopicsResponse};
@@ -15,6 +17,10 @@ use crate::authorization::{Access, Authorization, Authorize, refuse};
 use crate::broker::Broker;
 use crate::error_table::{controller_code, delete_topic_code};
 use crate::request::{HandlerOutcome, RequestContext};
+
+/// The longest wait for the upload of a topic's last records, which an open transaction or a slow store can hold up. It leaves two
+/// thirds of the time for which another broker waits for a forwarded request.
+const MAX_UPLOAD_WAIT: Duration = Duration::from_secs(5);
 
 impl Authorize for DeleteTopicsRequest {
     fn authorize(&mut self, access: &Access, version: i16) -> Authorization<DeleteTopicsResponse> {
@@ -96,8 +102,9 @@ pub(crate) fn handle(
     invalid.extend(over_quota);
     let requested = topics.clone();
     let (broker, throttle) = (Arc::clone(broker), Arc::clone(&context.connection.throttle));
-    let client = Some(context.client());
+    let (client, timeout_ms) = (Some(context.client()), request.timeout_ms);
     HandlerOutcome::pending(async move {
+        upload_last_records(&broker, &topics, timeout_ms).await;
         let mut responses = invalid;
         match broker.cluster.execute_unrepeatable(client, DeleteTopics { topics }).await {
             Ok(outcomes) => {
@@ -112,13 +119,28 @@ pub(crate) fn handle(
     })
 }
 
-/// The number of partitions of a topic; 0 if it does not exist.
-fn partitions(image: &Image, topic: &TopicReference) -> usize {
-    let topic = match topic {
+/// Takes at most half of the request's timeout. Some clients send no timeout, and still wait for the response.
+async fn upload_last_records(broker: &Broker, topics: &[TopicReference], timeout_ms: i32) {
+    let Some(tiering) = &broker.tiering else { return };
+    let ids: BTreeSet<_> = {
+        let image = broker.image();
+        topics.iter().filter_map(|topic| Some(find(&image, topic)?.id)).collect()
+    };
+    let half = u64::try_from(timeout_ms).ok().filter(|ms| *ms > 0).map(|ms| Duration::from_millis(ms / 2));
+    let wait = half.map_or(MAX_UPLOAD_WAIT, |half| half.min(MAX_UPLOAD_WAIT));
+    tiering.upload_before_deletion(&Vec::from_iter(ids), wait).await;
+}
+
+fn find<'a>(image: &'a Image, topic: &TopicReference) -> Option<&'a Arc<TopicImage>> {
+    match topic {
         TopicReference::Name(name) => image.topic(name),
         TopicReference::Id(id) => image.topic_by_id(*id),
-    };
-    topic.map_or(0, |topic| topic.partitions.len())
+    }
+}
+
+/// The number of partitions of a topic; 0 if it does not exist.
+fn partitions(image: &Image, topic: &TopicReference) -> usize {
+    find(image, topic).map_or(0, |topic| topic.partitions.len())
 }
 
 fn result(reference: &TopicReference, outcome: &Result<DeletedTopic, DeleteTopicError>) -> DeletableTopicResult {

@@ -40,6 +40,9 @@ const MAX_IDLE_CONNECTIONS: usize = 48;
 /// `timeout.ms` of requests that change topics. A broker that creates a topic waits at most this long until the leaders
 /// respond.
 const TOPIC_TIMEOUT_MS: i32 = 1000;
+/// `timeout.ms` of a deletion. The controller spends up to half of it on uploading the topic's last records, which stays well within
+/// the ten seconds that the operator waits for a response.
+const DELETION_TIMEOUT_MS: i32 = 8000;
 
 /// How to reach a Cluster's brokers.
 pub trait Addresses: Send + Sync {
@@ -367,7 +370,7 @@ impl Kafka for WireKafka {
             let Some(topic_id) = uuid_of(id) else { return Ok(false) };
             let request = DeleteTopicsRequest {
                 topics: vec![DeleteTopicState { topic_id, ..DeleteTopicState::default() }],
-                timeout_ms: TOPIC_TIMEOUT_MS,
+                timeout_ms: DELETION_TIMEOUT_MS,
                 ..DeleteTopicsRequest::default()
             };
             let mut deleted = false;

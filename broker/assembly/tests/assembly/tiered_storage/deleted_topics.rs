@@ -125,3 +125,18 @@ async fn a_restore_names_the_stopped_broker_for_which_it_waits() {
     tiered.cluster.partition(controller, "t", 0, |partition| partition.isr_nodes.len() == 3).await;
     tiered.cluster.kill_all().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_forwarded_deletion_uploads_the_last_records() {
+    let settings = [ALL_TOPICS[0], ("remote.log.snapshot.interval.ms", "3600000")];
+    let mut tiered = TieredCluster::three_brokers(&settings).await;
+    let [_, other, _] = tiered.controller_first().await;
+    tiered.create(&[0, 1, 2], &[]).await;
+    tiered.write(0..6).await;
+    let topics = vec![DeleteTopicState { name: Some("t".into()), ..DeleteTopicState::default() }];
+    let deletion = DeleteTopicsRequest { topics, timeout_ms: 30_000, ..DeleteTopicsRequest::default() };
+    assert_eq!(tiered.cluster.client(other).await.call(deletion).await.unwrap().responses[0].error_code, 0);
+    tiered.set(ConfigResourceType::Broker, "", &[(RESTORE_TOPIC, format!("t t {NEW_ID}").as_str())]).await;
+    assert_eq!(tiered.until_backup(|report| report.topic_restore.stage == "Done").await.topic_restore.ends, [6]);
+    tiered.cluster.kill_all().await;
+}
