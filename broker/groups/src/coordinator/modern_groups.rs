@@ -88,6 +88,14 @@ impl GroupCoordinator {
         with_modern_group!(self, id, |_, group| group.is_expired = true);
     }
 
+    /// Removes all members with the next batches.
+    pub(super) fn expire_all_members(&mut self, id: &str) {
+        with_modern_group!(self, id, |_, group| {
+            let members = group.committed.members().map(|(id, _)| (Arc::clone(id), ConsumerHeartbeat::LEAVE_EPOCH));
+            group.departures.extend(members);
+        });
+    }
+
     /// Stores the new account of a modern group. If the group is busy or the append fails, its next epoch stores it.
     pub(super) fn store_modern_account(&mut self, id: &str) {
         with_modern_group!(self, id, |this, group| this.rewrite_epoch_record(group));

@@ -1,15 +1,23 @@
 // SPDX-License-Identifier: Apache-2.0
 //! Tests of committed offsets while a cluster is restored from a backup.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
-use odradek_coordinator::{AppendError, ClusterMetadata, CoordinatorMachine, MemoryBudget, RequestToken};
-use odradek_model::{MonotonicTime, Offset, TopicId};
+use bytes::Bytes;
+use odradek_coordinator::{
+    AppendError, ClusterMetadata, CoordinatorMachine, JournalRecord, MemoryBudget, RequestToken,
+};
+use odradek_model::{Account, MonotonicTime, Offset, TopicId};
 
-use super::consumer_script::topic_id;
-use crate::records::{CommittedOffset, decode_offset_value, encode_offset_value, offset_key};
-use crate::{GroupCoordinator, GroupEffect, GroupError, GroupResponse, GroupSettings, LowerRestoredOffsets};
+use super::consumer_script::{heartbeat, topic_id};
+use crate::records::{
+    CommittedOffset, GroupValue, MemberValue, decode_offset_value, encode_group_value, encode_offset_value, group_key,
+    offset_key,
+};
+use crate::{
+    GroupCoordinator, GroupEffect, GroupError, GroupRequest, GroupResponse, GroupSettings, LowerRestoredOffsets,
+};
 
 const NOW: MonotonicTime = MonotonicTime(0);
 
@@ -135,4 +143,101 @@ fn offsets_expire_only_after_the_restore() {
     groups.set_metadata(Arc::new(RestoredTopic { is_restoring: false }), None);
     groups.tick(MonotonicTime(2 * late), 2 * late);
     assert_eq!(groups.offset_count(), 0);
+}
+
+/// Long after the commits of [`committed`] would have expired.
+const RESTORED_AT: i64 = 100 * 86_400_000;
+
+fn replayed(log: &[JournalRecord], is_restoring: bool) -> GroupCoordinator {
+    let mut groups = GroupCoordinator::new(GroupSettings::default());
+    for record in log {
+        groups.replay(None, &record.key, record.value.as_deref()).unwrap();
+    }
+    groups.loaded(NOW, RESTORED_AT);
+    for effect in groups.set_metadata(Arc::new(RestoredTopic { is_restoring }), None) {
+        let GroupEffect::Append { token, .. } = effect else { panic!("{effect:?}") };
+        assert!(groups.appended(token, Ok(()), NOW, RESTORED_AT).is_empty());
+    }
+    groups
+}
+
+/// Handles a request, and adds its records to `log`. Without a log, the appends fail.
+fn run(
+    groups: &mut GroupCoordinator,
+    request: GroupRequest,
+    mut log: Option<&mut Vec<JournalRecord>>,
+    wall_ms: i64,
+) -> GroupResponse {
+    let mut effects = VecDeque::from(groups.handle(RequestToken(0), request, NOW, wall_ms));
+    loop {
+        match effects.pop_front().expect("a response") {
+            GroupEffect::Append { token, records, .. } => {
+                let outcome = log.as_mut().map(|log| log.extend(records)).ok_or(AppendError::NotEnoughReplicas);
+                effects.extend(groups.appended(token, outcome, NOW, wall_ms));
+            }
+            GroupEffect::Reply { response, .. } => return response,
+            other => panic!("{other:?}"),
+        }
+    }
+}
+
+/// The records of the classic group `classic` and of the consumer group `g`, each with one static member and one offset.
+fn groups_with_members() -> Vec<JournalRecord> {
+    let member = MemberValue {
+        member_id: "m".into(),
+        group_instance_id: Some("static".into()),
+        client_id: "c".into(),
+        client_host: "/h".into(),
+        rebalance_timeout_ms: 1_800_000,
+        session_timeout_ms: 1_800_000,
+        subscription: Bytes::new(),
+        assignment: Bytes::new(),
+    };
+    let classic = GroupValue {
+        protocol_type: "consumer".into(),
+        generation: 3,
+        protocol: Some("range".into()),
+        leader: Some("m".into()),
+        state_timestamp: 5,
+        members: vec![member],
+    };
+    let mut log = Vec::new();
+    let join = heartbeat(&BTreeMap::from([("member", "m"), ("instance", "static"), ("topics", "")]));
+    run(&mut replayed(&[], false), join.into(), Some(&mut log), 5);
+    log.push(JournalRecord { key: group_key("classic"), value: Some(encode_group_value(&classic, &Account::COMMON)) });
+    for group in ["classic", "g"] {
+        log.push(JournalRecord { key: offset_key(group, "t", 0), value: Some(encode_offset_value(&committed(10, 7))) });
+    }
+    log
+}
+
+fn sizes(groups: &GroupCoordinator) -> Vec<usize> {
+    groups.groups.values().map(crate::group::Group::size).collect()
+}
+
+#[test]
+fn restored_groups_lose_their_members_durably_and_keep_their_offsets() {
+    let mut log = groups_with_members();
+    let mut groups = replayed(&log, true);
+    assert_eq!(sizes(&groups), [1, 1]);
+    let response = run(&mut groups, LowerRestoredOffsets.into(), Some(&mut log), RESTORED_AT);
+    assert!(matches!(response, GroupResponse::LowerOffsets(None)), "{response:?}");
+    groups.check();
+    assert_eq!(sizes(&groups), [0, 0]);
+
+    let mut groups = replayed(&log, false);
+    let retention_ms = GroupSettings::default().offsets_retention_ms;
+    groups.tick(MonotonicTime(retention_ms - 1), RESTORED_AT + retention_ms - 1);
+    assert_eq!((sizes(&groups), groups.offset_count()), (vec![0, 0], 2));
+}
+
+#[test]
+fn a_failed_removal_of_classic_members_is_repeated() {
+    let mut log = groups_with_members();
+    log.retain(|record| record.key == group_key("classic"));
+    let mut groups = replayed(&log, true);
+    let response = run(&mut groups, LowerRestoredOffsets.into(), None, RESTORED_AT);
+    assert!(matches!(response, GroupResponse::LowerOffsets(Some(_))), "{response:?}");
+    run(&mut groups, LowerRestoredOffsets.into(), Some(&mut log), RESTORED_AT);
+    assert_eq!(sizes(&replayed(&log, false)), [0]);
 }
