@@ -31,6 +31,7 @@ pub fn group_settings(settings: &BrokerSettings, memory_bytes: usize) -> GroupSe
         offset_metadata_max_size: number("offset.metadata.max.bytes") as usize,
         offsets_commit_timeout_ms: number("offsets.commit.timeout.ms"),
         offsets_retention_ms: number("offsets.retention.minutes") * 60_000,
+        is_offsets_retention_configured: settings.configured_number("offsets.retention.minutes").is_some(),
         offsets_retention_check_interval_ms: number("offsets.retention.check.interval.ms"),
         memory: MemoryBudget::new(memory_bytes),
         consumer: consumer_settings(settings),

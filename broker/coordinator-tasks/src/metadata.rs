@@ -81,6 +81,10 @@ impl ClusterMetadata for ImageMetadata {
         self.image.is_restoring()
     }
 
+    fn restored_offsets_retention_ms(&self) -> Option<i64> {
+        self.image.restored_offsets_retention_minutes().map(|minutes| minutes.saturating_mul(60_000))
+    }
+
     fn restored_end(&self, topic: &str, partition: i32) -> Offset {
         self.image.topic(topic).and_then(|topic| topic.bucket_state(partition)).map_or(0, |state| state.tiered_end())
     }

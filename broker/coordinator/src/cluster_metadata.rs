@@ -25,6 +25,11 @@ pub trait ClusterMetadata: Debug + Send + Sync {
         false
     }
 
+    /// The retention of offsets in the cluster from which this one was restored, if that exceeded the default.
+    fn restored_offsets_retention_ms(&self) -> Option<i64> {
+        None
+    }
+
     /// During a restore, the offset at which the restored records of a partition end. It is 0 if the backup lacks the
     /// partition.
     fn restored_end(&self, _topic: &str, _partition: i32) -> Offset {

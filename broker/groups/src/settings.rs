@@ -26,6 +26,8 @@ pub struct GroupSettings {
     /// `offsets.retention.minutes`, in milliseconds: how long offsets are kept after their group became empty, or
     /// unsubscribed from the topic.
     pub offsets_retention_ms: i64,
+    /// Whether the broker's configuration sets that retention. Otherwise a restored cluster keeps the retention of its source.
+    pub is_offsets_retention_configured: bool,
     /// `offsets.retention.check.interval.ms`: interval between checks for expired offsets.
     pub offsets_retention_check_interval_ms: i64,
     /// Session timeout of a new member whose first JoinGroup waits: it cannot send heartbeats yet. Kafka fixes it at
@@ -52,6 +54,7 @@ impl Default for GroupSettings {
             offset_metadata_max_size: 4096,
             offsets_commit_timeout_ms: 5_000,
             offsets_retention_ms: 7 * 24 * 3_600_000,
+            is_offsets_retention_configured: false,
             offsets_retention_check_interval_ms: 600_000,
             new_member_join_timeout_ms: 5 * 60_000,
             memory: MemoryBudget::default(),

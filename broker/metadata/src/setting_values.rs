@@ -66,6 +66,20 @@ impl BrokerSettings {
         let value = BrokerLayers::new(image, broker, &self.configured).get(name);
         value.and_then(|text| BrokerSetting::find(name)?.number(text)).unwrap_or_else(|| self.number(name))
     }
+
+    /// The dynamic settings that override another value in this configuration, each as `name=value`. Defaults for topics
+    /// appear under their names for topics, since brokers have several names for some of them.
+    pub fn overriding_settings(&self, image: &Image, broker: BrokerId) -> Vec<String> {
+        let own = &self.topic_defaults;
+        let defaults = image.topic_defaults(own, Some(broker)).overrides;
+        let for_topics =
+            defaults.iter().filter(|(name, value)| own.overrides.get(*name).is_some_and(|own| own != *value));
+        let layers = BrokerLayers::new(image, broker, &self.configured);
+        let others = self.configured.iter().filter(|(name, _)| BrokerSetting::find(name).is_some());
+        let others = others.filter_map(|(name, own)| Some((name, layers.get(name).filter(|value| value != own)?)));
+        let all = for_topics.map(|(name, value)| (name, value.as_str())).chain(others);
+        all.map(|(name, value)| format!("{name}={value}")).collect()
+    }
 }
 
 /// The settings of a broker by source, in the order of their precedence.

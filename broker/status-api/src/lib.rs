@@ -75,6 +75,9 @@ pub struct RestoreView {
     pub loss_count: u64,
     /// Sentences that name the partitions and offsets of these losses; at most 10.
     pub losses: Vec<String>,
+    /// The dynamic settings, as `name=value`, that override another value in the answering broker's configuration.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub overriding_settings: Vec<String>,
 }
 
 /// What one broker knows about its object store and the data in it.

@@ -154,6 +154,12 @@ fn print_outcome(restore: &RestoreView) {
     let (snapshot, cluster) = (restore.snapshot, &restore.source_cluster_id);
     let point = restore.recovery_point_ms.map_or_else(|| "unknown".to_owned(), time);
     files::print(&format!("restored snapshot {snapshot} of cluster {cluster}; its recovery point is {point}"));
+    for setting in &restore.overriding_settings {
+        files::print(&format!(
+            "the restored setting {} overrides your value; change it with kafka-configs.sh",
+            escaped(setting)
+        ));
+    }
     for loss in &restore.losses {
         files::print(&format!("lost: {}", escaped(loss)));
     }

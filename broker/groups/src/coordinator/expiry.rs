@@ -207,8 +207,14 @@ impl GroupCoordinator {
         let Some(base) = group.retention_start(offset) else { return false };
         match offset.expire_timestamp {
             Some(expire_timestamp) => self.wall_ms >= expire_timestamp,
-            None => self.wall_ms.saturating_sub(base) >= self.settings.offsets_retention_ms,
+            None => self.wall_ms.saturating_sub(base) >= self.offsets_retention_ms(),
         }
+    }
+
+    fn offsets_retention_ms(&self) -> i64 {
+        let metadata = self.metadata.as_ref().filter(|_| !self.settings.is_offsets_retention_configured);
+        let restored = metadata.and_then(|metadata| metadata.restored_offsets_retention_ms());
+        restored.unwrap_or(self.settings.offsets_retention_ms)
     }
 
     /// Number of offsets, including commits in flight.

@@ -2,21 +2,28 @@
 //! Carries the default retention in the brokers' configuration files through a backup. A restored cluster without those
 //! files would otherwise delete all records that are older than a week.
 
-use odradek_model::{TopicDefaults, TopicOverrides, TopicSettings};
+use odradek_model::{BrokerSetting, TopicDefaults, TopicOverrides, TopicSettings};
 
 use super::{BrokerSettingsScope, Image};
-use crate::Record;
+use crate::{BrokerSettings, Record};
 
 /// Begins the names of these defaults among the settings of all brokers. Such names have no effect, and exist only in the
 /// bucket's snapshots.
 pub(crate) const FILE_PREFIX: &str = "file/";
 
+const OFFSETS_RETENTION: &str = "offsets.retention.minutes";
+
 impl Image {
     /// A copy for a snapshot in the bucket, which also contains the `configured` defaults that keep more records than Kafka's.
     #[must_use]
-    pub fn with_file_defaults(&self, configured: &TopicDefaults) -> Self {
+    pub fn with_file_defaults(&self, configured: &BrokerSettings) -> Self {
         let mut image = self.clone();
-        for (_, name, value) in retaining_defaults(configured) {
+        let for_topics =
+            retaining_defaults(&configured.topic_defaults).into_iter().map(|(_, name, value)| (name, value));
+        let default = BrokerSetting::find(OFFSETS_RETENTION).and_then(|setting| setting.number(setting.default));
+        let minutes = configured.configured_number(OFFSETS_RETENTION).or(self.restored_offsets_retention_minutes());
+        let for_offsets = minutes.filter(|_| minutes > default).map(|minutes| (OFFSETS_RETENTION, minutes.to_string()));
+        for (name, value) in for_topics.chain(for_offsets) {
             let record = BrokerSettingsScope::AllBrokers.record(&format!("{FILE_PREFIX}{name}"), Some(value));
             image.apply_mut(self.epoch, &record.into()).expect("a setting of all brokers always applies");
         }
@@ -38,6 +45,19 @@ impl Image {
             .filter(|(topic_setting, _, _)| !determined.contains_key(*topic_setting))
             .map(|(_, name, value)| scope.record(name, Some(value)).into())
             .collect()
+    }
+
+    /// The `offsets.retention.minutes` among this snapshot's file defaults.
+    pub fn saved_offsets_retention_minutes(&self) -> Option<i64> {
+        let value =
+            self.broker_settings(BrokerSettingsScope::AllBrokers)?.get(&format!("{FILE_PREFIX}{OFFSETS_RETENTION}"))?;
+        value.parse::<i32>().ok().filter(|minutes| *minutes > 0).map(i64::from)
+    }
+
+    /// The source's `offsets.retention.minutes`, which applies to the brokers of a restored cluster that do not set their own. It
+    /// cannot become a dynamic setting, since AlterConfigs could not change that again.
+    pub fn restored_offsets_retention_minutes(&self) -> Option<i64> {
+        self.cluster_restore()?.origin.offsets_retention_minutes
     }
 }
 
@@ -61,18 +81,47 @@ fn retaining_defaults(defaults: &TopicDefaults) -> Vec<(&'static str, &'static s
 mod tests {
     use super::*;
 
-    fn defaults(settings: &[(&str, &str)]) -> TopicDefaults {
+    fn file(settings: &[(&str, &str)]) -> BrokerSettings {
         let settings = settings.iter().map(|&(name, value)| (name.to_owned(), value.to_owned()));
-        TopicDefaults::from_broker_settings(&settings.collect()).expect("valid settings")
+        BrokerSettings::parse(settings.collect()).expect("valid settings")
+    }
+
+    fn defaults(settings: &[(&str, &str)]) -> TopicDefaults {
+        file(settings).topic_defaults
     }
 
     fn restored(source: &Image, old: &TopicDefaults, new: &TopicDefaults) -> TopicDefaults {
-        let mut plan = source.with_file_defaults(old);
+        let mut configured = file(&[]);
+        configured.topic_defaults = old.clone();
+        let mut plan = source.with_file_defaults(&configured);
         assert_eq!(plan.end_offset(), source.end_offset());
         for record in plan.restore_file_defaults(new) {
             plan.apply_mut(source.epoch(), &record).expect("a valid record");
         }
         plan.topic_defaults(new, None)
+    }
+
+    #[test]
+    fn a_longer_retention_of_offsets_is_saved_even_by_a_restored_cluster() {
+        let saved =
+            |image: &Image, settings| image.with_file_defaults(&file(settings)).saved_offsets_retention_minutes();
+        let mut image = Image::default();
+        assert_eq!(saved(&image, &[(OFFSETS_RETENTION, "20000")]), Some(20_000));
+        let origin = crate::RestoreOrigin { offsets_retention_minutes: Some(20_000), ..Default::default() };
+        let restore = crate::ClusterRestore { stage: crate::RestoreStage::Done, plan: None, loaded: 0, origin };
+        image.apply_mut(image.epoch(), &restore.record()).expect("a valid record");
+        assert_eq!((saved(&image, &[]), saved(&image, &[(OFFSETS_RETENTION, "5")])), (Some(20_000), None));
+    }
+
+    #[test]
+    fn a_dynamic_setting_is_named_if_it_overrides_the_configuration_under_any_name() {
+        let mut image = Image::default();
+        for name in ["log.retention.ms", "log.segment.delete.delay.ms", "log.roll.ms"] {
+            let record = BrokerSettingsScope::AllBrokers.record(name, Some("9".to_owned()));
+            image.apply_mut(image.epoch(), &record.into()).expect("a valid record");
+        }
+        let configured = file(&[("log.retention.hours", "1"), ("log.roll.ms", "9")]);
+        assert_eq!(configured.overriding_settings(&image, odradek_model::BrokerId(0)), ["retention.ms=9"]);
     }
 
     #[test]

@@ -64,6 +64,8 @@ pub struct RestoreOrigin {
     pub loss_count: u64,
     /// Descriptions of these ranges. The metadata stores the first 500 characters of the first ten.
     pub losses: Vec<String>,
+    /// The source's `offsets.retention.minutes`, if that exceeded the default.
+    pub offsets_retention_minutes: Option<i64>,
 }
 
 /// The restore with which a cluster has begun.
@@ -91,6 +93,7 @@ impl ClusterRestore {
             recovery_point_ms: self.origin.recovery_point_ms,
             loss_count: self.origin.loss_count,
             losses: first_messages(&self.origin.losses),
+            offsets_retention_minutes: self.origin.offsets_retention_minutes,
         })
     }
 }
@@ -204,6 +207,7 @@ impl Image {
                 recovery_point_ms: record.recovery_point_ms,
                 loss_count: record.loss_count,
                 losses: first_messages(&record.losses),
+                offsets_retention_minutes: record.offsets_retention_minutes,
             },
         }));
         self.keep_unknown("ClusterRestore", "", unknown);

@@ -25,4 +25,6 @@ pub struct ClusterRestoreRecord {
     pub loss_count: u64,
     #[prost(string, repeated, tag = "8")]
     pub losses: Vec<String>,
+    #[prost(int64, optional, tag = "15")]
+    pub offsets_retention_minutes: Option<i64>,
 }

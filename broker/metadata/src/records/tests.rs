@@ -143,6 +143,7 @@ fn one_of_each() -> Vec<Record> {
             recovery_point_ms: Some(6),
             loss_count: 7,
             losses: vec!["l".into()],
+            offsets_retention_minutes: None,
         }
         .into(),
         TopicRestoreRecord {

@@ -39,6 +39,7 @@ impl Broker {
             recovery_point_ms: restore.origin.recovery_point_ms,
             loss_count: restore.origin.loss_count,
             losses: restore.origin.losses.clone(),
+            overriding_settings: self.settings.overriding_settings(&image, self.id),
         })
     }
 

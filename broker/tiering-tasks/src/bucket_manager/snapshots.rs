@@ -213,7 +213,7 @@ async fn upload(manager: &BucketManager, term: Term, cuts: &mut Cuts) -> Result<
     };
     let settings = Arc::clone(&parts.settings);
     let (bytes, evidence, covered) = on_blocking_thread(move || {
-        let with_defaults = |image: &Image| image.with_file_defaults(&settings.topic_defaults);
+        let with_defaults = |image: &Image| image.with_file_defaults(&settings);
         let cut = cut.map(|cut| Cut { image: Arc::new(with_defaults(&cut.image)), ..Cut::clone(&cut) });
         let bytes = encode_snapshot(&with_defaults(&image), name, now_ms, term.is_backup_enabled, cut.as_ref());
         let judged = if term.is_backup_enabled { cut.as_ref().map(|cut| &cut.image) } else { Some(&image) };

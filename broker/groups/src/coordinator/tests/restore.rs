@@ -48,6 +48,10 @@ impl ClusterMetadata for RestoredTopic {
         self.is_restoring
     }
 
+    fn restored_offsets_retention_ms(&self) -> Option<i64> {
+        Some(3 * GroupSettings::default().offsets_retention_ms)
+    }
+
     fn restored_end(&self, _: &str, _: i32) -> Offset {
         100
     }
@@ -136,8 +140,18 @@ fn no_offset_is_lowered_during_the_load_or_after_the_restore() {
 }
 
 #[test]
+fn the_retention_of_the_source_applies_unless_the_broker_sets_its_own() {
+    for is_configured in [false, true] {
+        let (mut groups, late) = (load(&[10], false), 2 * GroupSettings::default().offsets_retention_ms);
+        groups.settings.is_offsets_retention_configured = is_configured;
+        groups.tick(MonotonicTime(late), late);
+        assert_eq!(groups.offset_count(), usize::from(!is_configured));
+    }
+}
+
+#[test]
 fn offsets_expire_only_after_the_restore() {
-    let (mut groups, late) = (load(&[10], true), 2 * GroupSettings::default().offsets_retention_ms);
+    let (mut groups, late) = (load(&[10], true), 4 * GroupSettings::default().offsets_retention_ms);
     groups.tick(MonotonicTime(late), late);
     assert_eq!(groups.offset_count(), 1);
     groups.set_metadata(Arc::new(RestoredTopic { is_restoring: false }), None);

@@ -77,6 +77,7 @@ pub(super) async fn copy_cluster(manager: &BucketManager) -> Result<(), ManagerE
         recovery_point_ms: snapshot.info.recovery_point_ms,
         loss_count: outcome.loss_count,
         losses: loss_messages(&outcome),
+        offsets_retention_minutes: snapshot.image.saved_offsets_retention_minutes(),
     };
     let plan = Box::pin(upload_plan(manager, snapshot, &outcome)).await?;
     commit(parts, AlterBackup::Plan { plan, origin }).await.map(drop)

@@ -54,6 +54,10 @@ pub(super) async fn finish_cluster(
             "the brokers have not uploaded {OFFSETS_TOPIC}; check their logs, and their access to the store"
         )));
     }
+    let settings = parts.settings.overriding_settings(&parts.metadata.image(), parts.id);
+    if !settings.is_empty() {
+        tracing::warn!(?settings, "restored settings override the configuration; change them with kafka-configs.sh");
+    }
     commit(parts, AlterBackup::Finish).await.map(drop)
 }
 
