@@ -304,6 +304,7 @@ impl Scheduler {
 
     fn read_settings(&mut self, image: &Image) {
         self.rules.interval_ms = self.current_number(image, "remote.log.upload.interval.ms");
+        self.rules.flush_interval_ms = self.current_number(image, "remote.log.snapshot.interval.ms");
         self.rules.gap_delay_ms = self.current_number(image, "remote.log.gap.delay.ms");
         self.rules.has_conflict = image.bucket_conflict().is_some();
         let rate = self.current_number(image, "remote.log.manager.copy.max.bytes.per.second").max(1) as u64;

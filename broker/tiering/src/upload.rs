@@ -8,6 +8,8 @@ mod backup;
 mod draft;
 mod missing;
 mod places;
+mod renewal;
+mod renewal_schedule;
 mod schedule;
 mod switch;
 #[cfg(test)]
@@ -48,6 +50,8 @@ pub struct UploadRules {
     pub object_bytes: u64,
     /// The longest time that a stable record waits for its upload.
     pub interval_ms: i64,
+    /// The time between two snapshots, each of which begins with a flush.
+    pub flush_interval_ms: i64,
     /// The shortest time between two objects of a partition that are not full. Without it, a topic with a local retention
     /// of 0 would cause a PUT and a commit for each batch.
     pub pause_ms: i64,
@@ -132,6 +136,10 @@ pub struct ChainPosition {
 }
 
 impl ChainPosition {
+    fn first(generation: u32, log_start: LogStart) -> Self {
+        Self { generation, base: log_start.0, previous: None }
+    }
+
     fn after(entry: ObjectEntry) -> Self {
         Self { generation: entry.name.generation, base: entry.name.end, previous: Some(entry) }
     }
@@ -319,12 +327,19 @@ impl TieredLeader {
         now: MonotonicTime,
     ) -> bool {
         let is_merged = plan.position.previous.is_some_and(|previous| entry.replaces(&previous));
-        let is_next = self.position == Some(plan.position) && (entry.name.base == plan.position.base || is_merged);
-        if !is_next || entry.name.leader_epoch != self.epoch {
+        if (entry.name.base != plan.position.base && !is_merged) || entry.name.leader_epoch != self.epoch {
             return false;
         }
-        self.position = None;
-        self.uncommitted.push(entry, &plan.position, end_epoch);
+        let is_next = |position: &mut Option<ChainPosition>| position.take_if(|next| *next == plan.position).is_some();
+        if is_next(&mut self.position) {
+            self.uncommitted.push(entry, &plan.position, end_epoch);
+        } else if let Some(chain) = self.background_chain_mut()
+            && is_next(&mut chain.position)
+        {
+            chain.objects.push(entry, &plan.position, end_epoch);
+        } else {
+            return false;
+        }
         if plan.kind == UploadKind::Partial {
             self.last_partial_at = Some(now);
         }
@@ -337,23 +352,35 @@ impl TieredLeader {
     /// Reports that the PUT of an object has succeeded.
     pub fn mark_stored(&mut self, name: &ObjectName) {
         self.uncommitted.mark_stored(name);
+        if let Some(chain) = self.background_chain_mut() {
+            chain.objects.mark_stored(name);
+        }
     }
 
-    /// The objects that this leader still intends to commit, oldest first. The PUT of any other object can be cancelled.
+    /// The objects that this leader still intends to commit, oldest first. During the renewal of a backup, they belong to two
+    /// generations. The PUT of any other object can be cancelled.
     pub fn uncommitted(&self) -> impl DoubleEndedIterator<Item = &ObjectName> {
-        self.uncommitted.names()
+        self.uncommitted.names().chain(self.background_chain().into_iter().flat_map(|chain| chain.objects.names()))
     }
 
     /// Forgets all uncommitted objects, so that their records are uploaded again.
     pub fn drop_uploads(&mut self) {
         self.uncommitted = Uncommitted::default();
+        self.backup.renewal = None;
         self.position = None;
     }
 
     /// Forgets an object whose PUT has failed, and the objects that continue it.
     pub fn drop_uploads_from(&mut self, name: &ObjectName) {
-        self.uncommitted.drop_from(name);
-        self.position = None;
+        if let Some(chain) = self.background_chain_mut()
+            && chain.objects.names().any(|known| known == name)
+        {
+            chain.objects.drop_from(name);
+            chain.position = None;
+        } else {
+            self.uncommitted.drop_from(name);
+            self.position = None;
+        }
     }
 
     /// Whether the leader has sent a proposal that the metadata does not show yet.
@@ -430,10 +457,10 @@ impl TieredLeader {
         if let Some(last) = self.uncommitted.last() {
             return ChainPosition::after(last);
         }
-        let Some(objects) = objects else { return ChainPosition { generation, base: log_start.0, previous: None } };
+        let Some(objects) = objects else { return ChainPosition::first(generation, log_start) };
         if facts.removal_offset > objects.head.name.end && self.kept_generation != Some(generation) {
             // The chain may hold a value whose tombstone this log has removed, so a new chain has to replace it.
-            return ChainPosition { generation: generation.saturating_add(1), base: log_start.0, previous: None };
+            return ChainPosition::first(generation.saturating_add(1), log_start);
         }
         ChainPosition::after(objects.head)
     }

@@ -251,7 +251,8 @@ impl Scheduler {
         let Some(index) = puts.iter().position(|(footer, _)| footer.entry.name == *name) else { return };
         let (footer, _) = puts.remove(index);
         leader.mark_stored(name);
-        let is_last = leader.uncommitted().next_back() == Some(name);
+        // The two chains of a renewal share the partition's entry, so a build that follows the other chain reads its footer.
+        let is_last = leader.uncommitted().rfind(|other| other.generation == name.generation) == Some(name);
         if is_last {
             self.footers.insert(key, footer);
         }

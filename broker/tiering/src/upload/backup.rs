@@ -2,7 +2,7 @@
 //! The uploads of a backup: a chain that no Fetch reads, and from which a restore rebuilds the local log.
 //!
 //! Unlike a tiered range, a backup is not final. If the log cannot continue the chain, the leader uploads the whole log in the
-//! next generation, and the old chain stays committed until then.
+//! next generation, and the old chain stays committed until then. A [renewal](super::renewal) replaces an intact chain.
 //!
 //! Compaction does not wait for uploads, which causes two hazards. Suppose that a key has a value at offset 10:
 //!
@@ -14,16 +14,10 @@
 use odradek_log::LeaderEpochs;
 use odradek_model::{BackupPhase, BucketState, LeaderEpoch, LogStart, Offset};
 
+use super::renewal::Renewal;
+use super::renewal_schedule::RenewalSchedule;
 use super::{ChainPosition, LeaderFacts, LeaderSteps, MissingReason, MissingRecords, TieredLeader, UploadKind};
 use crate::PlantedBug;
-
-/// The age at which the chain of a compacted log is replaced, since no retention shortens it. With a flush every five minutes,
-/// a restore then reads at most about 2,000 objects that are not full.
-const MAX_CHAIN_AGE_MS: i64 = 7 * MAX_SMALL_CHAIN_AGE_MS;
-/// The same for a small log, which is cheap to upload again: about 300 objects.
-const MAX_SMALL_CHAIN_AGE_MS: i64 = 86_400_000;
-/// A log is small if it fits into this number of objects.
-const SMALL_LOG_OBJECTS: u64 = 4;
 
 /// What a leader remembers about its backup.
 #[derive(Debug, Default)]
@@ -35,7 +29,9 @@ pub(super) struct Backup {
     /// The generation whose head could not be read.
     unreadable_generation: Option<u32>,
     /// Whether the uncommitted objects and the next one belong to a chain of which nothing is committed yet.
-    is_new_chain: bool,
+    pub(super) is_new_chain: bool,
+    pub(super) renewal: Option<Box<Renewal>>,
+    pub(super) schedule: RenewalSchedule,
 }
 
 /// Whether `state` is a backup that may contain other records than the leader's log, for example after an unclean election.
@@ -78,7 +74,13 @@ impl TieredLeader {
         }
         let is_broken =
             diverges || (state.objects.is_some() && self.backup.unreadable_generation == Some(state.generation));
-        let position = self.backup_position(facts, is_broken, bytes_from);
+        // Every visit checks this, so it also covers a removal during the build of an object.
+        let may_lack_tombstone = facts.removal_offset > state.tiered_end()
+            && !self.planted.has(PlantedBug::BackupContinuedBelowRemovalOffset);
+        let can_continue = !is_broken && !may_lack_tombstone;
+        self.uncommitted.follow(&state);
+        self.advance_renewal(facts, can_continue, bytes_from, steps);
+        let position = self.backup_position(&state, can_continue && !self.has_renewal_taken_over());
         self.position = Some(position);
 
         // A replacement must not give up records that both the old chain and the log contain.
@@ -86,9 +88,13 @@ impl TieredLeader {
         let compacted_end =
             facts.compacted_end.filter(|_| !self.planted.has(PlantedBug::BackupCommittedBelowCompactedEnd));
         let compacted_end = compacted_end.map_or(0, |end| end.max(facts.removal_offset).max(first_log_end));
+        // A proposal for the old chain may have been committed after the new chain took over.
+        self.uncommitted.forbid_backup_ends_below(kept_end.min(facts.log_end));
         self.uncommitted.allow_backup_ends_from(kept_end.max(compacted_end).min(facts.log_end));
         self.plan_backup_upload(position, is_broken, facts, bytes_from, steps);
-        steps.holds_removals = self.backup.is_new_chain && (steps.upload.is_some() || self.uncommitted.count() > 0);
+        self.plan_background_upload(facts, bytes_from, steps);
+        steps.holds_removals = self.backup.renewal.is_some()
+            || (self.backup.is_new_chain && (steps.upload.is_some() || self.uncommitted.count() > 0));
 
         // A higher log start alone waits for a flush, or each deleted segment would cost a commit.
         let next = self.uncommitted.next_backup_state(committed, &self.retention)?;
@@ -98,18 +104,8 @@ impl TieredLeader {
     }
 
     /// Drops the objects that can no longer be committed, and returns where the next one begins.
-    fn backup_position(
-        &mut self,
-        facts: &LeaderFacts<'_>,
-        is_broken: bool,
-        bytes_from: &dyn Fn(Offset) -> u64,
-    ) -> ChainPosition {
-        let BucketState { generation, log_start, objects, .. } = *facts.state;
-        self.uncommitted.follow(facts.state);
-        // Every visit checks this, so it also covers a removal during the build of an object.
-        let may_lack_tombstone = facts.removal_offset > facts.state.tiered_end()
-            && !self.planted.has(PlantedBug::BackupContinuedBelowRemovalOffset);
-        let can_continue = !is_broken && !may_lack_tombstone;
+    fn backup_position(&mut self, state: &BucketState, can_continue: bool) -> ChainPosition {
+        let BucketState { generation, log_start, objects, .. } = *state;
         if let Some(last) = self.uncommitted.last() {
             self.backup.is_new_chain &= objects.is_none() || last.name.generation != generation;
             if self.backup.is_new_chain || can_continue {
@@ -118,11 +114,9 @@ impl TieredLeader {
             self.drop_uploads();
         }
         let position = match objects {
-            Some(objects) if can_continue && !is_worth_replacing(facts, bytes_from) => {
-                ChainPosition::after(objects.head)
-            }
-            Some(_) => ChainPosition { generation: generation.saturating_add(1), base: log_start.0, previous: None },
-            None => ChainPosition { generation, base: log_start.0, previous: None },
+            Some(objects) if can_continue => ChainPosition::after(objects.head),
+            Some(_) => ChainPosition::first(generation.saturating_add(1), log_start),
+            None => ChainPosition::first(generation, log_start),
         };
         self.backup.is_new_chain = position.previous.is_none();
         position
@@ -136,9 +130,10 @@ impl TieredLeader {
         bytes_from: &dyn Fn(Offset) -> u64,
         steps: &mut LeaderSteps,
     ) {
-        let base = position.base;
+        let (base, is_renewal) = (position.base, self.has_renewal_taken_over());
+        let wanted_end = if is_renewal { self.flush_end.max(facts.state.tiered_end()) } else { self.flush_end };
         // If this upload is late, newer positions would stand for output that the later stages of the flush have missed.
-        let limit = if facts.waits_for_flush && base < self.flush_end { self.flush_end } else { Offset::MAX };
+        let limit = if facts.waits_for_flush && base < wanted_end { wanted_end } else { Offset::MAX };
         let up_to = facts.last_stable_offset.min(limit);
         if base >= up_to {
             return;
@@ -148,7 +143,7 @@ impl TieredLeader {
         };
         let backup_end = self.uncommitted.backup_end();
         let (end, is_incomplete) = if self.uncommitted.count() == 0 {
-            (facts.state.tiered_end(), is_broken)
+            (facts.state.tiered_end(), is_broken || is_renewal)
         } else {
             (base, backup_end != Some(base))
         };
@@ -165,21 +160,4 @@ impl TieredLeader {
         let kind = if fills_object(base) { UploadKind::Full } else { UploadKind::Partial };
         self.pace_upload(self.plan(position, up_to, kind), backup_end.is_some(), facts, steps);
     }
-}
-
-/// Whether the chain of a compacted log has become so large or so long that the next upload should replace it.
-fn is_worth_replacing(facts: &LeaderFacts<'_>, bytes_from: &dyn Fn(Offset) -> u64) -> bool {
-    let LeaderFacts { state, rules, .. } = *facts;
-    // A stale entry overstates the size and the age.
-    let Some(objects) = state.objects.filter(|objects| objects.oldest.name.end > state.log_start.0) else {
-        return false;
-    };
-    if !facts.settings.cleanup.compact || !facts.damage.is_empty() || facts.last_stable_offset <= state.tiered_end() {
-        return false;
-    }
-    let log_bytes = bytes_from(state.log_start.0);
-    let is_small = log_bytes <= SMALL_LOG_OBJECTS * rules.object_bytes;
-    let max_age_ms = if is_small { MAX_SMALL_CHAIN_AGE_MS } else { MAX_CHAIN_AGE_MS };
-    state.remote_bytes() > 2 * log_bytes + rules.object_bytes
-        || facts.now_ms.saturating_sub(objects.oldest.first_created_ms()) > max_age_ms
 }

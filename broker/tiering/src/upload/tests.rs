@@ -110,6 +110,7 @@ impl Fixture {
             },
             record_bytes: (end - base) as u64,
             bytes_before: previous.bytes_before + previous.record_bytes,
+            created_ms: self.now_ms,
             merges: previous.merges,
             ..ObjectEntry::default()
         };

@@ -31,6 +31,11 @@ impl Uncommitted {
         self.0.last().map(|upload| upload.entry)
     }
 
+    /// The end of the objects that are stored without a hole before them.
+    pub(super) fn stored_end(&self) -> Option<Offset> {
+        self.0.iter().take_while(|upload| upload.is_stored).last().map(|upload| upload.entry.name.end)
+    }
+
     pub(super) fn names(&self) -> impl DoubleEndedIterator<Item = &ObjectName> {
         self.0.iter().map(|upload| &upload.entry.name)
     }
@@ -53,10 +58,16 @@ impl Uncommitted {
     }
 
     /// Allows a backup to end with any of the present objects that reach `end`. Later compaction cannot change what they contain,
-    /// so the permission is permanent.
+    /// so only [`Self::forbid_backup_ends_below`] withdraws the permission.
     pub(super) fn allow_backup_ends_from(&mut self, end: Offset) {
         for upload in self.0.iter_mut().rev().take_while(|upload| upload.entry.name.end >= end) {
             upload.can_end_backup = true;
+        }
+    }
+
+    pub(super) fn forbid_backup_ends_below(&mut self, end: Offset) {
+        for upload in self.0.iter_mut().take_while(|upload| upload.entry.name.end < end) {
+            upload.can_end_backup = false;
         }
     }
 
