@@ -110,15 +110,15 @@ impl Holds {
         }
     }
 
-    /// Waits until no cut needs the records of these partitions, but at most for `max_wait`.
-    pub(crate) async fn wait_before_trim(&self, keys: &[TopicIdPartition], max_wait: Duration) {
+    /// Waits until no cut needs the records of these partitions, but at most for [`MAX_TRIM_WAIT`].
+    pub(crate) async fn wait_before_trim(&self, keys: &[TopicIdPartition]) {
         let mut changes = self.changes.subscribe();
         let is_held = || {
             let latest = self.latest.lock();
             keys.iter().any(|key| latest.partitions.get(key).is_some_and(|hold| !hold.is_released))
         };
         let released = async { while is_held() && changes.changed().await.is_ok() {} };
-        if timeout(max_wait.min(MAX_TRIM_WAIT), released).await.is_err() {
+        if timeout(MAX_TRIM_WAIT, released).await.is_err() {
             // The next trim does not wait again.
             let mut latest = self.latest.lock();
             for key in keys {

@@ -226,10 +226,10 @@ impl Tiering {
         self.steps.commits.get_or_init(|| port);
     }
 
-    /// Waits while a backup's cut needs records of these partitions that are not uploaded yet, but at most for 20 seconds
-    /// or `max_wait`. To be called before a client's deletion of records.
-    pub async fn wait_before_trim(&self, keys: &[TopicIdPartition], max_wait: Duration) {
-        self.steps.holds.wait_before_trim(keys, max_wait).await;
+    /// Waits while a backup's cut needs records of these partitions that are not uploaded yet, but at most for 20 seconds.
+    /// To be called before a client's deletion of records.
+    pub async fn wait_before_trim(&self, keys: &[TopicIdPartition]) {
+        self.steps.holds.wait_before_trim(keys).await;
     }
 
     /// Answers a request from the bucket manager of another broker.

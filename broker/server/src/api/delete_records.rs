@@ -65,15 +65,17 @@ pub(crate) fn handle(
     let broker = Arc::clone(broker);
     let time = Duration::from_millis(request.timeout_ms.max(0) as u64).min(LONGEST_WAIT);
     HandlerOutcome::pending(async move {
-        let deadline = Instant::now() + time;
+        let mut deadline = Instant::now() + time;
         let deletions = if let Some(tiering) = broker.tiering.clone().filter(|_| broker.image().uses_tiering()) {
             let owned = Arc::clone(&broker);
             let mut targets = on_blocking_thread(move || resolve(&owned, &request)).await;
             let found =
                 targets.iter().flat_map(|(_, partitions)| partitions).filter_map(|(_, found)| found.as_ref().ok());
             let keys: Vec<_> = found.map(|(replica, _)| replica.key()).collect();
-            tiering.wait_before_trim(&keys, time / 2).await;
-            commit_log_starts(&tiering, &mut targets, deadline.saturating_duration_since(Instant::now())).await;
+            // If the request's timeout limited this wait, any client could prevent all cuts with a timeout of 0.
+            tiering.wait_before_trim(&keys).await;
+            deadline = Instant::now() + time;
+            commit_log_starts(&tiering, &mut targets, time).await;
             on_blocking_thread(move || delete(&broker, targets)).await
         } else {
             on_blocking_thread(move || delete(&broker, resolve(&broker, &request))).await
