@@ -147,7 +147,8 @@ impl TopicBackup {
     }
 
     fn new(snapshot: &Snapshot, topic: &TopicImage) -> Self {
-        let kind = match topic.bucket_state(0).filter(|_| topic.is_protected()) {
+        let is_protected = topic.is_protected() && !snapshot.incomplete.contains(&topic.id);
+        let kind = match topic.bucket_state(0).filter(|_| is_protected) {
             Some(state) if state.phase.is_backup() => "backup",
             Some(_) => "tiered",
             None => "unprotected",

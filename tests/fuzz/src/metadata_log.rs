@@ -118,7 +118,7 @@ fn snapshot_with_cut(image: &Image) -> Bytes {
     let states = image.topics().flat_map(|topic| topic.bucket_states()).filter(|(_, state)| state.objects.is_some());
     let ends =
         states.map(|(key, state)| (key, CutEnd { end: state.tiered_end(), stable: state.log_start.0 })).collect();
-    encode_snapshot(image, SNAPSHOT_NAME, 2, true, Some(&Cut { time_ms: 1, image: image.clone().into(), ends }))
+    encode_snapshot(image, SNAPSHOT_NAME, 2, true, Some(&Cut { ends, ..Cut::new(1, image.clone().into()) }))
 }
 
 fn check_round_trip(image: &Image) {

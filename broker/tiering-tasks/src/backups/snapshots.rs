@@ -3,12 +3,12 @@
 //!
 //! An older snapshot loses more records, so it is chosen automatically only if the newer ones have no cut. If the newest one is
 //! unusable, the error names the best alternative, and a person decides.
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fmt::Display;
 use std::sync::Arc;
 
 use odradek_metadata::{Image, RestoreRecords};
-use odradek_model::{SnapshotName, Timestamp, TopicIdPartition, check_format};
+use odradek_model::{SnapshotName, Timestamp, TopicId, TopicIdPartition, check_format};
 use odradek_platform::threads::on_blocking_thread;
 use odradek_tiering::bucket_manager::{
     CutEnd, SNAPSHOT_HEADER_BYTES, SnapshotHeader, SnapshotKind, decode_cut, decode_snapshot, decode_snapshot_header,
@@ -40,6 +40,8 @@ pub(crate) struct Snapshot {
     pub(crate) image: Arc<Image>,
     /// Where the cut ends, for the chains that go beyond it or may have open transactions there.
     pub(crate) ends: BTreeMap<TopicIdPartition, CutEnd>,
+    /// The topics that may lack records of the cut.
+    pub(crate) incomplete: BTreeSet<TopicId>,
 }
 
 impl Snapshot {
@@ -276,9 +278,9 @@ fn decode_header(expected: SnapshotName, bytes: &[u8]) -> Result<SnapshotInfo, S
 
 /// Decodes a whole snapshot. Blocks.
 fn decode(name: SnapshotName, bytes: &[u8], takes_newest: bool) -> Result<Snapshot, String> {
-    let (image, ends) = match if takes_newest { None } else { decode_cut(bytes)? } {
-        Some(cut) => (cut.image, cut.ends),
-        None => (Arc::new(decode_snapshot(bytes)?), BTreeMap::new()),
+    let (image, ends, incomplete) = match if takes_newest { None } else { decode_cut(bytes)? } {
+        Some(cut) => (cut.image, cut.ends, cut.incomplete),
+        None => (Arc::new(decode_snapshot(bytes)?), BTreeMap::new(), BTreeSet::new()),
     };
     let mut info = decode_header(name, bytes)?;
     if takes_newest && info.kind == SnapshotKind::WithCut {
@@ -289,5 +291,5 @@ fn decode(name: SnapshotName, bytes: &[u8], takes_newest: bool) -> Result<Snapsh
     if u32::try_from(image.epoch()).is_err() || image.end_offset().max(image.next_producer_id()) > i64::MAX / 2 {
         return Err("its controller epoch, end offset or next producer id is out of range".to_owned());
     }
-    Ok(Snapshot { info, image, ends })
+    Ok(Snapshot { info, image, ends, incomplete })
 }

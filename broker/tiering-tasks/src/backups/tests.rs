@@ -113,7 +113,7 @@ impl Source {
         let key = format!("{cluster}/{}", snapshot_key(name));
         let cut = cut.map(|(time_ms, end)| {
             let ends = end.map(|end| (self.key, end)).into_iter().collect();
-            Cut { time_ms, image: Arc::new(self.image.clone()), ends }
+            Cut { ends, ..Cut::new(time_ms, Arc::new(self.image.clone())) }
         });
         self.store.insert(&key, encode_snapshot(&self.image, name, 100, true, cut.as_ref()));
         key

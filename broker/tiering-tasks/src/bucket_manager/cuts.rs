@@ -11,10 +11,10 @@ use odradek_metadata::{AlterBackup, Image};
 use odradek_model::{BrokerId, LeaderEpoch, LogStart, Offset, TRANSACTIONS_TOPIC, TopicIdPartition};
 use odradek_platform::threads::on_blocking_thread;
 use odradek_tiering::PlantedBug;
-use odradek_tiering::bucket_manager::{Cut, CutEnd, FlushStage, NotedPartition, OpenCut, partition_name};
+use odradek_tiering::bucket_manager::{Cut, CutEnd, FlushStage, NotedPartition, OpenCut, flushed_end, partition_name};
 use odradek_wire::private::BackupStepRequest;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
-use tracing::debug;
+use tracing::{debug, warn};
 
 use super::flush::{FIRST_PAUSE, MAX_PAUSE, flush_all};
 use super::requests::alter_backup_fully;
@@ -23,6 +23,9 @@ use crate::backups::parallel::in_parallel;
 
 /// Each attempt can delay commits by a second. So a broker that keeps failing costs them at most this many seconds in an interval.
 const MAX_ATTEMPTS: u32 = 4;
+/// After this many cuts in a row were discarded for the sake of one topic, the next one is kept. Otherwise the users of any topic
+/// could stop the backup of all others.
+const MAX_DISCARDS: u32 = MAX_ATTEMPTS - 1;
 /// The limits of the time that one step of an attempt may take. Between them, it is an eighth of the interval.
 const STEP_TIMEOUTS: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(10));
 /// How long a round of releases waits for a silent broker. A hold that is not released ends by itself.
@@ -38,6 +41,8 @@ pub(super) struct Cuts {
     last: Option<Arc<Cut>>,
     /// Why the last attempt has failed.
     failure: Option<String>,
+    /// How many cuts were discarded because of a shortfall since the last complete one.
+    discards: u32,
     /// The number of lost backups that the cuts already take into account.
     losses: u64,
 }
@@ -109,6 +114,9 @@ impl Cuts {
         let Some((cut_id, open)) = &mut self.open else { return false };
         let (cut_id, image) = (*cut_id, parts.metadata.image());
         let mut outcome = open.observe(&image, self.last.as_deref());
+        if let Some(reason) = open.shortfall().filter(|_| outcome.is_ok() && self.discards < MAX_DISCARDS) {
+            (outcome, self.discards) = (Err(reason.to_owned()), self.discards + 1);
+        }
         if outcome.is_ok() {
             for (key, result) in release_records(parts, cut_id, &leaders_of_noted(open.unconfirmed())).await {
                 if result == BackupStepRequest::BROKEN {
@@ -125,6 +133,10 @@ impl Cuts {
             (self.open, self.failure) = (None, Some(reason));
             release_records(parts, cut_id, &held).await;
         } else if let Some((_, open)) = self.open.take_if(|(_, open)| open.pending().next().is_none()) {
+            if let Some(reason) = open.shortfall() {
+                warn!(reason, "a topic keeps preventing cuts; it is unprotected until a cut contains all its records");
+            }
+            self.discards = 0;
             self.last = Some(Arc::new(on_blocking_thread(move || open.finish()).await));
         }
         self.open.is_some()
@@ -160,7 +172,7 @@ impl Attempt<'_> {
             Ok(starts) => Box::pin(self.note_ends_between_commits(&first, &coordinators, &starts)).await,
             Err(reason) => Ok(Err(reason)),
         };
-        let outcome = noted.map(|noted| noted.and_then(|(last, noted)| OpenCut::new(time_ms, &first, last, noted)));
+        let outcome = noted.map(|noted| noted.map(|(last, noted)| OpenCut::new(time_ms, &first, last, noted)));
         let unneeded = if let Ok(Ok(open)) = &outcome { leaders_of_noted(open.complete()) } else { leaders };
         release_records(parts, self.cut_id, &unneeded).await;
         outcome
@@ -224,7 +236,7 @@ impl Attempt<'_> {
                 for (key, leader_epoch) in keys {
                     let state = **image.bucket_state(key).expect("the partition was found by its state");
                     let start = starts.get(&key).map_or(state.log_start, |(start, _)| LogStart(*start));
-                    let (end, stable) = ends[&key];
+                    let Some(&(end, stable)) = ends.get(&key) else { continue };
                     let end = if self.manager.planted.has(PlantedBug::CutAtStableOffset) { stable } else { end };
                     let end = CutEnd { end, stable };
                     noted.insert(key, NotedPartition { leader, leader_epoch, start, end, state });
@@ -235,6 +247,7 @@ impl Attempt<'_> {
     }
 
     /// Repeats a step until the brokers have answered for all partitions. The error names the first one that has failed.
+    /// Partitions whose uploads end meanwhile get no answer.
     async fn gather(&self, kind: i8, image: &Image, questions: &Questions) -> Result<Answers, String> {
         let (questions, deadline): (Vec<_>, _) = (questions.iter().collect(), Instant::now() + self.step_timeout);
         let ask = |index: usize| self.gather_from(*questions[index].0, kind, image, questions[index].1, deadline);
@@ -263,6 +276,11 @@ impl Attempt<'_> {
                     }
                 }
                 open.retain(|(key, _)| !answers.contains_key(key));
+            }
+            if kind != BackupStepRequest::HOLD_COMMITS {
+                let newest = self.manager.parts.metadata.image();
+                let uploads = |key: TopicIdPartition| flushed_end(newest.topic_by_id(key.topic)?, key.partition);
+                open.retain(|(key, _)| uploads(*key).is_some());
             }
             if open.is_empty() {
                 return Ok(answers);

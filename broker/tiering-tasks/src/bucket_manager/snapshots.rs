@@ -217,7 +217,11 @@ async fn upload(manager: &BucketManager, term: Term, cuts: &mut Cuts) -> Result<
         let cut = cut.map(|cut| Cut { image: Arc::new(with_defaults(&cut.image)), ..Cut::clone(&cut) });
         let bytes = encode_snapshot(&with_defaults(&image), name, now_ms, term.is_backup_enabled, cut.as_ref());
         let judged = if term.is_backup_enabled { cut.as_ref().map(|cut| &cut.image) } else { Some(&image) };
-        (bytes, judged.map(|image| Evidence::new(image, name)), cut.as_ref().map(|cut| protected_topics(&cut.image)))
+        (
+            bytes,
+            judged.map(|image| Evidence::new(image, name)),
+            cut.as_ref().map(|cut| &protected_topics(&cut.image) - &cut.incomplete),
+        )
     })
     .await;
     let key = snapshot_key(name);

@@ -5,7 +5,7 @@
 //! The records below these ends are not in the bucket at that moment. So an [`OpenCut`] watches the metadata, and keeps the first
 //! state of each partition whose chain reaches the end. Whatever happens to the chain afterwards cannot change the cut.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -89,6 +89,15 @@ pub struct Cut {
     pub image: Arc<Image>,
     /// The partitions whose chain goes beyond the cut, or may end with open transactions. All others are restored as they are.
     pub ends: BTreeMap<TopicIdPartition, CutEnd>,
+    /// The topics that may lack records of the cut, because of a [shortfall](OpenCut::shortfall). They count as unprotected.
+    pub incomplete: BTreeSet<TopicId>,
+}
+
+impl Cut {
+    /// A cut whose chains are all restored as they are.
+    pub fn new(time_ms: Timestamp, image: Arc<Image>) -> Self {
+        Self { time_ms, image, ends: BTreeMap::new(), incomplete: BTreeSet::new() }
+    }
 }
 
 /// What a leader has reported for a cut.
@@ -109,6 +118,11 @@ pub struct NotedPartition {
 impl NotedPartition {
     fn is_uploaded(&self) -> bool {
         self.state.log_start >= self.start && self.state.tiered_end() >= self.end.end
+    }
+
+    /// Whether the chain contains all that the leader could upload while the transactions of the cut were open.
+    fn lacks_only_unstable_records(&self) -> bool {
+        self.end.stable < self.end.end && self.state.tiered_end().max(self.start.0) >= self.end.stable
     }
 
     /// Takes a later state, but keeps the log start of the cut. Returns false if records of the cut were deleted before their upload.
@@ -139,22 +153,22 @@ pub struct OpenCut {
     pending: BTreeMap<TopicIdPartition, NotedPartition>,
     complete: BTreeMap<TopicIdPartition, NotedPartition>,
     /// The topics that the cut leaves out.
-    removed: Vec<TopicId>,
+    removed: BTreeSet<TopicId>,
+    /// The topics whose records can no longer all reach the cut, each with the reason.
+    shortfalls: BTreeMap<TopicId, String>,
     planted: Planted<PlantedBug>,
 }
 
 impl OpenCut {
     /// `first` is the metadata from before the first request for the cut, and `last` the metadata for its last stage.
-    ///
-    /// # Errors
-    /// Returns the reason if a partition was switched on or off in between.
     pub fn new(
         time_ms: Timestamp,
         first: &Image,
         last: Arc<Image>,
         mut noted: BTreeMap<TopicIdPartition, NotedPartition>,
-    ) -> Result<Self, String> {
-        noted.retain(|key, _| last.partition(*key).is_some());
+    ) -> Self {
+        noted.retain(|key, _| last.bucket_state(*key).is_some());
+        let mut shortfalls = BTreeMap::new();
         for topic in last.topics() {
             for (key, state) in topic.bucket_states() {
                 let is_protected = flushed_end(topic, key.partition).is_some();
@@ -164,13 +178,22 @@ impl OpenCut {
                     None => !is_protected || (first.partition(key).is_none() && state.objects.is_none()),
                 };
                 if !is_unchanged {
-                    return Err(format!("{}: {SWITCHED}", partition_name(&last, key)));
+                    noted.remove(&key);
+                    shortfalls.insert(key.topic, format!("{}: {SWITCHED}", partition_name(&last, key)));
                 }
             }
         }
         // A chain that was committed before the leader was asked needs no confirmation.
         let (complete, pending) = noted.into_iter().partition(|(_, noted)| noted.is_uploaded());
-        Ok(Self { time_ms, image: last, pending, complete, removed: Vec::new(), planted: Planted::default() })
+        let (removed, planted) = Default::default();
+        Self { time_ms, image: last, pending, complete, removed, shortfalls, planted }
+    }
+
+    /// Why the cut will lack records of a topic, if it will. Each such reason is the doing of that topic's own users: they have
+    /// switched its uploads, deleted it, or deleted records behind an open transaction. The cut is still right for all other
+    /// topics, so the caller may either finish it or take another one.
+    pub fn shortfall(&self) -> Option<&str> {
+        self.shortfalls.values().next().map(String::as_str)
     }
 
     /// The partitions that need no upload, or no further one.
@@ -200,37 +223,46 @@ impl OpenCut {
     /// Returns the reason if the cut can no longer become complete.
     pub fn observe(&mut self, image: &Image, previous: Option<&Cut>) -> Result<(), String> {
         let keeps_start = !self.planted.has(PlantedBug::CutFollowsLogStart);
+        let mut given_up = Vec::new();
         for (&key, noted) in &mut self.pending {
-            let reason = match image.topic_by_id(key.topic).zip(image.partition(key)) {
+            let explain = |reason| format!("{}: {reason}", partition_name(&self.image, key));
+            let Some((topic, partition)) = image.topic_by_id(key.topic).zip(image.partition(key)) else {
+                self.removed.insert(key.topic);
                 // A user who goes back to this moment expects the topic. But short-lived topics must not prevent all cuts.
-                None if previous.is_some_and(|cut| cut.image.topic_by_id(key.topic).is_some()) => {
-                    "its topic was deleted before the upload"
+                if previous.is_some_and(|cut| cut.image.topic_by_id(key.topic).is_some()) {
+                    self.shortfalls.insert(key.topic, explain("its topic was deleted before the upload"));
                 }
-                None => {
-                    self.removed.extend((self.removed.last() != Some(&key.topic)).then_some(key.topic));
-                    continue;
-                }
-                Some((_, partition)) if partition.leader_epoch != noted.leader_epoch => {
-                    "its leader has changed before the upload"
-                }
-                Some(_) if noted.is_uploaded() => continue,
-                Some((topic, _)) => {
-                    let state = flushed_end(topic, key.partition).and(topic.bucket_state(key.partition));
-                    let state = state.filter(|state| state.phase.is_backup() == noted.state.phase.is_backup());
+                continue;
+            };
+            let state = flushed_end(topic, key.partition).and(topic.bucket_state(key.partition));
+            let state = state.filter(|state| state.phase.is_backup() == noted.state.phase.is_backup());
+            let has_same_leader = partition.leader_epoch == noted.leader_epoch;
+            let reason = match state {
+                _ if has_same_leader && noted.is_uploaded() => continue,
+                None => SWITCHED,
+                Some(_) if !has_same_leader => return Err(explain("its leader has changed before the upload")),
+                Some(state) => {
                     if !keeps_start {
-                        noted.start = state.map_or(noted.start, |state| state.log_start.max(noted.start));
+                        noted.start = state.log_start.max(noted.start);
                     }
-                    match state {
-                        None => SWITCHED,
-                        Some(state) if noted.follow(state) => continue,
-                        Some(_) => {
+                    if noted.follow(state) {
+                        continue;
+                    } else if !noted.lacks_only_unstable_records() {
+                        // The store may be slow, which the users of the topic cannot help.
+                        return Err(explain(
                             "retention or a trim has deleted records before their upload; keep them longer, or exclude \
-                             the topic with remote.log.copy.disable=true"
-                        }
+                             the topic with remote.log.copy.disable=true",
+                        ));
                     }
+                    "retention or a trim has deleted records while an open transaction prevented their upload"
                 }
             };
-            return Err(format!("{}: {reason}", partition_name(&self.image, key)));
+            self.shortfalls.insert(key.topic, explain(reason));
+            given_up.push(key);
+        }
+        // These partitions keep the last state that belonged to the cut.
+        for key in given_up {
+            self.confirm(key);
         }
         self.pending.retain(|key, _| image.partition(*key).is_some());
         Ok(())
@@ -275,7 +307,8 @@ impl OpenCut {
         for record in records {
             image.apply_mut(image.epoch(), &record).expect("the states are valid, and their partitions exist");
         }
-        Cut { time_ms: self.time_ms, image: Arc::new(image), ends }
+        let incomplete = self.shortfalls.into_keys().filter(|id| !self.removed.contains(id)).collect();
+        Cut { time_ms: self.time_ms, image: Arc::new(image), ends, incomplete }
     }
 }
 

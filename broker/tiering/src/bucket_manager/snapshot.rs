@@ -11,6 +11,7 @@
 //! 80 with a cut: its size u64, and then
 //!       end offset i64, controller epoch i64, highest broker epoch i64
 //!       number of ends u64, each with topic id, partition i32, end i64 and last stable offset i64
+//!       number of incomplete topics u64, each with its id
 //!       records of the cut's metadata
 //!    records of the newest metadata, up to the end
 //! ```
@@ -18,6 +19,7 @@
 //! The first twelve bytes mean the same in all formats, so that each version can tell another format from damage.
 
 use std::collections::BTreeMap;
+use std::slice::ChunksExact;
 use std::sync::Arc;
 
 use bytes::{Buf, BufMut, Bytes};
@@ -129,6 +131,8 @@ fn put_cut(bytes: &mut Vec<u8>, cut: &Cut) {
         bytes.put_i64(*end);
         bytes.put_i64(*stable);
     }
+    bytes.put_u64(cut.incomplete.len() as u64);
+    cut.incomplete.iter().for_each(|id| bytes.put_slice(id.0.as_bytes()));
     for record in cut.image.to_records() {
         record.encode(bytes);
     }
@@ -153,10 +157,10 @@ pub fn decode_cut(bytes: &[u8]) -> Result<Option<Cut>, String> {
         return Ok(None);
     }
     let (position, mut rest) = section.split_at_checked(24).ok_or(TRUNCATED_CUT)?;
-    let count = usize::try_from(rest.try_get_u64().map_err(|_| TRUNCATED_CUT)?).unwrap_or(usize::MAX);
-    let (entries, records) = rest.split_at_checked(count.saturating_mul(CUT_END_BYTES)).ok_or(TRUNCATED_CUT)?;
-    let (image, mut ends) = (decode_image(position, records)?, BTreeMap::new());
-    for mut entry in entries.chunks_exact(CUT_END_BYTES) {
+    let (entries, ids) = (take_list(&mut rest, CUT_END_BYTES)?, take_list(&mut rest, size_of::<Uuid>())?);
+    let incomplete = ids.map(|mut id| TopicId(Uuid::from_u128(id.get_u128()))).collect();
+    let (image, mut ends) = (decode_image(position, rest)?, BTreeMap::new());
+    for mut entry in entries {
         let key = TopicIdPartition { topic: TopicId(Uuid::from_u128(entry.get_u128())), partition: entry.get_i32() };
         let (end, stable) = (entry.get_i64(), entry.get_i64());
         let state = image.bucket_state(key).filter(|state| state.log_start.0 < end && end <= state.tiered_end());
@@ -168,7 +172,13 @@ pub fn decode_cut(bytes: &[u8]) -> Result<Option<Cut>, String> {
         }
         ends.insert(key, CutEnd { end, stable });
     }
-    Ok(Some(Cut { time_ms: header.recovery_point_ms.unwrap_or(0), image: Arc::new(image), ends }))
+    Ok(Some(Cut { time_ms: header.recovery_point_ms.unwrap_or(0), image: Arc::new(image), ends, incomplete }))
+}
+
+/// Takes a count, and that many entries of `size` bytes.
+fn take_list<'a>(rest: &mut &'a [u8], size: usize) -> Result<ChunksExact<'a, u8>, String> {
+    let count = usize::try_from(rest.try_get_u64().map_err(|_| TRUNCATED_CUT)?).unwrap_or(usize::MAX);
+    Ok(rest.split_off(..count.saturating_mul(size)).ok_or(TRUNCATED_CUT)?.chunks_exact(size))
 }
 
 /// Verifies the checksum, and returns the header, the cut and the records of the newest metadata.

@@ -104,11 +104,13 @@ fn a_snapshot_keeps_its_cut_beside_the_newest_metadata() {
     let (older, newest) = (image(5), image(15));
     let key = older.topics().flat_map(|topic| topic.bucket_states()).next().unwrap().0;
     let encode = |end| {
-        let cut = Cut { time_ms: 6, image: older.clone().into(), ends: [(key, CutEnd { end, stable: 3 })].into() };
+        let (ends, incomplete) = ([(key, CutEnd { end, stable: 3 })].into(), [key.topic].into());
+        let cut = Cut { time_ms: 6, image: older.clone().into(), ends, incomplete };
         encode_snapshot(&newest, SNAPSHOT, 7, true, Some(&cut))
     };
     let cut = decode_cut(&encode(12)).unwrap().unwrap();
     assert_eq!((cut.time_ms, cut.ends[&key]), (6, CutEnd { end: 12, stable: 3 }));
+    assert_eq!(cut.incomplete, [key.topic].into());
     assert_eq!(cut.image.to_records(), older.to_records());
     assert_eq!(decode_snapshot(&encode(12)).unwrap().to_records(), newest.to_records());
     assert!([5, 1000].iter().all(|end| decode_cut(&encode(*end)).is_err_and(|reason| reason.contains("outside"))));
@@ -125,7 +127,7 @@ fn the_header_contains_the_recovery_point_and_the_conflict() {
             );
         }
         let image = Image::from_records(records.clone(), 70, 8, 9).unwrap();
-        let cut = recovery_point_ms.map(|time_ms| Cut { time_ms, image: image.clone().into(), ends: [].into() });
+        let cut = recovery_point_ms.map(|time_ms| Cut::new(time_ms, image.clone().into()));
         let bytes = encode_snapshot(&image, SNAPSHOT, 7, true, cut.as_ref());
         let kind = if cut.is_some() { SnapshotKind::WithCut } else { SnapshotKind::WithoutCut };
         let feature_level = image.feature_level();

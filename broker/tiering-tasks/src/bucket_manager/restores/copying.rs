@@ -1,6 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
 //! The first stage of a restore, which checks and copies the objects. It creates no topic before all of them are copied.
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use odradek_metadata::records::{TieredClusterRecord, TieredPartitionRecord};
@@ -119,7 +118,7 @@ async fn upload_plan(
         let applied = changes.iter().try_for_each(|record| image.apply_mut(epoch, record));
         // The copied chains end at the source's cut, so the plan is a cut too.
         let image = Arc::new(image);
-        let cut = time_ms.map(|time_ms| Cut { time_ms, image: Arc::clone(&image), ends: BTreeMap::new() });
+        let cut = time_ms.map(|time_ms| Cut::new(time_ms, Arc::clone(&image)));
         applied.map(|()| encode_snapshot(&image, name, now_ms, cut.is_some(), cut.as_ref()))
     };
     let bytes = on_blocking_thread(encode).await.map_err(|error| {

@@ -10,6 +10,8 @@ use super::*;
 #[derive(Debug, Default)]
 pub(super) struct Leaders {
     pub(super) log_end: Mutex<Offset>,
+    /// The log start, if a transaction is open from there on.
+    open_from: Mutex<Option<Offset>>,
     /// The step that fails, if any.
     broken: Mutex<Option<i8>>,
     asked: Mutex<Vec<(i8, TopicIdPartition)>>,
@@ -27,10 +29,16 @@ impl Steps for Leaders {
         let result = match kind {
             _ if *self.broken.lock() == Some(kind) => BackupStepRequest::BROKEN,
             BackupStepRequest::FLUSH | BackupStepRequest::NOTE_ENDS => *self.log_end.lock(),
+            BackupStepRequest::HOLD_RECORDS => self.open_from.lock().unwrap_or(0),
             _ => 0,
         };
         let results = vec![result; keys.len()];
-        Box::pin(std::future::ready(Ok(BackupStepResponse { results, ..BackupStepResponse::default() })))
+        let stable_offsets = vec![self.open_from.lock().unwrap_or(result); keys.len()];
+        Box::pin(std::future::ready(Ok(BackupStepResponse {
+            results,
+            stable_offsets,
+            ..BackupStepResponse::default()
+        })))
     }
 }
 
@@ -126,6 +134,22 @@ async fn the_ends_are_noted_stage_by_stage_while_commits_wait() {
         asked[1..6],
         [&[(Step::HOLD_COMMITS, journal)][..], &noted, &[(Step::RELEASE_COMMITS, journal)]].concat()
     );
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_topic_that_keeps_preventing_cuts_becomes_unprotected_and_the_recovery_point_advances() {
+    let mut test = Test::backup(30);
+    test.run_for(30).await;
+    let mut points = Vec::new();
+    for start in [30, 40, 50, 60, 70] {
+        let trimmed = BucketState { log_start: LogStart(start), objects: None, ..test.state() };
+        test.apply(&[TieredPartitionRecord::new(test.key, &trimmed).into()]);
+        (*test.leaders.open_from.lock(), *test.leaders.log_end.lock()) = (Some(start), start + 10);
+        test.run_for(40).await;
+        points.push((test.recovery_point(), test.unprotected().len()));
+    }
+    assert!(points[..4].iter().all(|point| *point == (points[0].0, 0)), "{points:?}");
+    assert!(points[4].0 > points[0].0 && points[4].1 == 1, "{points:?}");
 }
 
 #[tokio::test(start_paused = true)]

@@ -36,7 +36,7 @@ fn image(state: &BucketState, leader_epoch: LeaderEpoch) -> Arc<Image> {
 fn open(start: Offset, end: Offset) -> OpenCut {
     let (state, end) = (state(0, 20), CutEnd { end, stable: end });
     let noted = NotedPartition { leader: BrokerId(0), leader_epoch: 0, start: LogStart(start), end, state };
-    OpenCut::new(7, &image(&state, 0), image(&state, 0), [(KEY, noted)].into()).unwrap()
+    OpenCut::new(7, &image(&state, 0), image(&state, 0), [(KEY, noted)].into())
 }
 
 /// The state and the end that the cut has after these states of the metadata.
@@ -69,22 +69,42 @@ fn a_cut_has_the_log_start_of_its_moment() {
 }
 
 #[test]
-fn a_new_leader_or_a_switch_ends_a_cut_that_waits_for_the_partition() {
+fn a_new_leader_ends_a_cut_that_waits_for_the_partition_and_a_switch_is_a_shortfall() {
     let tiered = BucketState { phase: BucketPhase::Tiered(TieredPhase::Active), ..state(0, 40) };
-    for (changed, reason) in [(image(&state(0, 40), 1), "leader has changed"), (image(&tiered, 0), "switched")] {
-        assert!(open(0, 35).observe(&changed, None).unwrap_err().contains(reason));
-        assert_eq!(open(0, 20).observe(&changed, None), Ok(()));
+    let (elected, switched) = (image(&state(0, 40), 1), image(&tiered, 0));
+    assert!(open(0, 35).observe(&elected, None).unwrap_err().contains("leader has changed"));
+    for changed in [&elected, &switched] {
+        let mut cut = open(0, 20);
+        assert_eq!((cut.observe(changed, None), cut.shortfall()), (Ok(()), None));
     }
-    let unnoted = |first: &Image| OpenCut::new(7, first, image(&state(0, 0), 0), BTreeMap::new()).is_ok();
-    assert_eq!([unnoted(&Image::empty()), unnoted(&image(&state(0, 0), 0))], [true, false]);
+    let mut cut = open(0, 35);
+    cut.observe(&switched, None).unwrap();
+    assert!(cut.shortfall().unwrap().contains("switched"));
+    let cut = cut.finish();
+    assert_eq!((**cut.image.bucket_state(KEY).unwrap(), cut.incomplete), (state(0, 20), [KEY.topic].into()));
+
+    let is_short = |first: &Image| OpenCut::new(7, first, image(&state(0, 0), 0), [].into()).shortfall().is_some();
+    assert_eq!([is_short(&Image::empty()), is_short(&image(&state(0, 0), 0))], [false, true]);
 }
 
 #[test]
-fn only_a_short_lived_topic_is_left_out_if_it_is_deleted_before_its_upload() {
-    let mut cut = open(0, 35);
-    assert!(cut.observe(&Image::empty(), Some(&open(0, 20).finish())).is_err());
-    cut.observe(&Image::empty(), None).unwrap();
-    assert_eq!(cut.finish().image.topics().count(), 0);
+fn a_trim_behind_an_open_transaction_costs_only_its_own_topic() {
+    for (stable, is_own_doing) in [(20, true), (25, false)] {
+        let mut cut = open(5, 40);
+        cut.pending.get_mut(&KEY).unwrap().end.stable = stable;
+        assert_eq!(cut.observe(&image(&state(40, 40), 0), None).is_ok(), is_own_doing);
+        assert_eq!(cut.shortfall().is_some(), is_own_doing);
+    }
+}
+
+#[test]
+fn only_a_short_lived_topic_is_left_out_silently_if_it_is_deleted_before_its_upload() {
+    for previous in [Some(open(0, 20).finish()), None] {
+        let mut cut = open(0, 35);
+        cut.observe(&Image::empty(), previous.as_ref()).unwrap();
+        assert_eq!(cut.shortfall().is_some(), previous.is_some());
+        assert_eq!(cut.finish().image.topics().count(), 0);
+    }
 }
 
 #[test]
