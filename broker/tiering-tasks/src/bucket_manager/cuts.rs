@@ -172,7 +172,7 @@ impl Attempt<'_> {
             Ok(starts) => Box::pin(self.note_ends_between_commits(&first, &coordinators, &starts)).await,
             Err(reason) => Ok(Err(reason)),
         };
-        let outcome = noted.map(|noted| noted.map(|(last, noted)| OpenCut::new(time_ms, &first, last, noted)));
+        let outcome = noted.map(|noted| noted.and_then(|(last, noted)| OpenCut::new(time_ms, &first, last, noted)));
         let unneeded = if let Ok(Ok(open)) = &outcome { leaders_of_noted(open.complete()) } else { leaders };
         release_records(parts, self.cut_id, &unneeded).await;
         outcome
@@ -221,9 +221,12 @@ impl Attempt<'_> {
         if self.manager.planted.has(PlantedBug::CutNotesPositionsLast) {
             stages.rotate_left(1);
         }
+        let mut is_image_old = true;
         for stage in stages {
             // A partition that was created a moment ago may already contain the output for the noted positions.
-            image = self.committed_image().await?;
+            if is_image_old {
+                image = self.committed_image().await?;
+            }
             let answered = async {
                 let leaders = leaders_of(&image, &stage.partitions(&image))?;
                 Ok((self.gather(BackupStepRequest::NOTE_ENDS, &image, &leaders).await?, leaders))
@@ -232,6 +235,7 @@ impl Attempt<'_> {
                 Ok(answered) => answered,
                 Err(reason) => return Ok(Err(reason)),
             };
+            is_image_old = !leaders.is_empty();
             for (leader, keys) in leaders {
                 for (key, leader_epoch) in keys {
                     let state = **image.bucket_state(key).expect("the partition was found by its state");

@@ -12,7 +12,7 @@ use bytes::Bytes;
 use odradek_metadata::records::{RemoveTopicRecord, TieredPartitionRecord};
 use odradek_metadata::{Image, Record, TopicImage};
 use odradek_model::{
-    BackupPhase, BrokerId, BucketPhase, BucketState, LeaderEpoch, LogStart, Offset, Planted, SHARE_STATE_TOPIC,
+    BackupPhase, BrokerId, BucketPhase, BucketState, LeaderEpoch, LogStart, OFFSETS_TOPIC, Offset, Planted, SHARE_STATE_TOPIC,
     TieredObjects, Timestamp, TopicId, TopicIdPartition,
 };
 
@@ -22,8 +22,11 @@ use crate::PlantedBug;
 /// output that they stand for, and schemas are newer than the records that use them.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum FlushStage {
-    /// The offsets of groups and of Kafka Connect, and the state of queues.
+    /// The offsets of groups, and the state of queues.
     Positions,
+    /// The topics in which Kafka Connect and MirrorMaker store their positions. Only their names tell them apart, so this stage may
+    /// also contain the output of a group.
+    ConnectOffsets,
     /// All topics that belong to no other stage.
     Records,
     /// The topic of the schema registry.
@@ -32,14 +35,14 @@ pub enum FlushStage {
 
 impl FlushStage {
     /// All stages, in their order.
-    pub const ALL: [Self; 3] = [Self::Positions, Self::Records, Self::Schemas];
+    pub const ALL: [Self; 4] = [Self::Positions, Self::ConnectOffsets, Self::Records, Self::Schemas];
 
     /// The stage of a partition of this topic.
     pub fn of(topic: &str, phase: BucketPhase) -> Self {
         match topic {
-            SHARE_STATE_TOPIC => Self::Positions,
+            OFFSETS_TOPIC | SHARE_STATE_TOPIC => Self::Positions,
             "_schemas" => Self::Schemas,
-            _ if phase.is_backup() && topic.ends_with("offsets") => Self::Positions,
+            _ if phase.is_backup() && (topic.ends_with("offsets") || topic.starts_with("mm2-offsets.")) => Self::ConnectOffsets,
             _ => Self::Records,
         }
     }
@@ -120,6 +123,20 @@ impl NotedPartition {
         self.state.log_start >= self.start && self.state.tiered_end() >= self.end.end
     }
 
+    fn leads_in(&self, image: &Image, key: TopicIdPartition) -> bool {
+        image.partition(key).is_some_and(|partition| partition.leader_epoch == self.leader_epoch)
+    }
+
+    /// Takes the state from before the cut began, because the log start has risen since, and only that state leads to the oldest
+    /// records of the cut. Returns false if it belongs to another chain or leader.
+    fn go_back_to(&mut self, first: &Image, key: TopicIdPartition) -> bool {
+        let earlier = first.bucket_state(key).filter(|earlier| earlier.generation == self.state.generation);
+        let Some(earlier) = earlier.filter(|_| self.leads_in(first, key)) else { return false };
+        // The metadata of the leader may have lagged.
+        (self.start, self.state) = (self.start.max(earlier.log_start), **earlier);
+        true
+    }
+
     /// Whether the chain contains all that the leader could upload while the transactions of the cut were open.
     fn lacks_only_unstable_records(&self) -> bool {
         self.end.stable < self.end.end && self.state.tiered_end().max(self.start.0) >= self.end.stable
@@ -161,19 +178,33 @@ pub struct OpenCut {
 
 impl OpenCut {
     /// `first` is the metadata from before the first request for the cut, and `last` the metadata for its last stage.
+    ///
+    /// # Errors
+    /// Returns the reason if a partition has got another leader in between.
     pub fn new(
         time_ms: Timestamp,
         first: &Image,
         last: Arc<Image>,
         mut noted: BTreeMap<TopicIdPartition, NotedPartition>,
-    ) -> Self {
+    ) -> Result<Self, String> {
         noted.retain(|key, _| last.bucket_state(*key).is_some());
         let mut shortfalls = BTreeMap::new();
         for topic in last.topics() {
             for (key, state) in topic.bucket_states() {
                 let is_protected = flushed_end(topic, key.partition).is_some();
-                let is_unchanged = match noted.get(&key) {
-                    Some(noted) => is_protected && noted.state.phase.is_backup() == state.phase.is_backup(),
+                let is_unchanged = match noted.get_mut(&key) {
+                    Some(noted) if is_protected && noted.state.phase.is_backup() == state.phase.is_backup() => {
+                        // The bucket manager judges objects by a cut's state and leader epoch, so these must belong together.
+                        let is_trimmed = noted.state.log_start > noted.start;
+                        if !noted.leads_in(&last, key) || (is_trimmed && !noted.go_back_to(first, key)) {
+                            return Err(format!(
+                                "{}: its leader or its objects have changed while the ends were noted",
+                                partition_name(&last, key)
+                            ));
+                        }
+                        true
+                    }
+                    Some(_) => false,
                     // A new partition can only have records that are newer than the cut.
                     None => !is_protected || (first.partition(key).is_none() && state.objects.is_none()),
                 };
@@ -186,7 +217,7 @@ impl OpenCut {
         // A chain that was committed before the leader was asked needs no confirmation.
         let (complete, pending) = noted.into_iter().partition(|(_, noted)| noted.is_uploaded());
         let (removed, planted) = Default::default();
-        Self { time_ms, image: last, pending, complete, removed, shortfalls, planted }
+        Ok(Self { time_ms, image: last, pending, complete, removed, shortfalls, planted })
     }
 
     /// Why the cut will lack records of a topic, if it will. Each such reason is the doing of that topic's own users: they have
@@ -217,7 +248,7 @@ impl OpenCut {
         self.complete.extend(self.pending.remove_entry(&key));
     }
 
-    /// Takes the states of newer metadata. `previous` is the last complete cut.
+    /// Takes the states of newer metadata. `previous` is the last complete cut, unless this controller knows none.
     ///
     /// # Errors
     /// Returns the reason if the cut can no longer become complete.
@@ -229,7 +260,7 @@ impl OpenCut {
             let Some((topic, partition)) = image.topic_by_id(key.topic).zip(image.partition(key)) else {
                 self.removed.insert(key.topic);
                 // A user who goes back to this moment expects the topic. But short-lived topics must not prevent all cuts.
-                if previous.is_some_and(|cut| cut.image.topic_by_id(key.topic).is_some()) {
+                if previous.is_none_or(|cut| cut.image.topic_by_id(key.topic).is_some()) {
                     self.shortfalls.insert(key.topic, explain("its topic was deleted before the upload"));
                 }
                 continue;
@@ -274,8 +305,8 @@ impl OpenCut {
         let (key, NotedPartition { leader, state, end, .. }) = uploading.or(self.pending.first_key_value())?;
         let reason = if state.tiered_end() < end.end {
             format!(
-                "broker {leader} has not uploaded offsets {} to {}; look for an open transaction, and for slow or \
-                 blocked uploads",
+                "broker {leader} has not uploaded offsets {} to {}; look for an open transaction, for too few in-sync \
+                 replicas, and for slow or blocked uploads",
                 state.tiered_end(),
                 end.end - 1
             )

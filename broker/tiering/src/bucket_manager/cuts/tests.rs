@@ -36,7 +36,7 @@ fn image(state: &BucketState, leader_epoch: LeaderEpoch) -> Arc<Image> {
 fn open(start: Offset, end: Offset) -> OpenCut {
     let (state, end) = (state(0, 20), CutEnd { end, stable: end });
     let noted = NotedPartition { leader: BrokerId(0), leader_epoch: 0, start: LogStart(start), end, state };
-    OpenCut::new(7, &image(&state, 0), image(&state, 0), [(KEY, noted)].into())
+    OpenCut::new(7, &image(&state, 0), image(&state, 0), [(KEY, noted)].into()).unwrap()
 }
 
 /// The state and the end that the cut has after these states of the metadata.
@@ -69,6 +69,15 @@ fn a_cut_has_the_log_start_of_its_moment() {
 }
 
 #[test]
+fn a_cut_keeps_its_log_start_and_its_leader_while_the_ends_are_noted() {
+    let (first, trimmed, end) = (state(0, 20), state(15, 30), CutEnd { end: 40, stable: 40 });
+    let noted = NotedPartition { leader: BrokerId(0), leader_epoch: 0, start: LogStart(5), end, state: trimmed };
+    let begin = |leader_epoch| OpenCut::new(7, &image(&first, 0), image(&trimmed, leader_epoch), [(KEY, noted)].into());
+    assert_eq!(finish(begin(0).unwrap(), &[state(15, 40)]), Ok((state(5, 40), None)));
+    assert!(begin(1).unwrap_err().contains("its leader"));
+}
+
+#[test]
 fn a_new_leader_ends_a_cut_that_waits_for_the_partition_and_a_switch_is_a_shortfall() {
     let tiered = BucketState { phase: BucketPhase::Tiered(TieredPhase::Active), ..state(0, 40) };
     let (elected, switched) = (image(&state(0, 40), 1), image(&tiered, 0));
@@ -83,7 +92,7 @@ fn a_new_leader_ends_a_cut_that_waits_for_the_partition_and_a_switch_is_a_shortf
     let cut = cut.finish();
     assert_eq!((**cut.image.bucket_state(KEY).unwrap(), cut.incomplete), (state(0, 20), [KEY.topic].into()));
 
-    let is_short = |first: &Image| OpenCut::new(7, first, image(&state(0, 0), 0), [].into()).shortfall().is_some();
+    let is_short = |first: &Image| OpenCut::new(7, first, image(&state(0, 0), 0), [].into()).unwrap().shortfall().is_some();
     assert_eq!([is_short(&Image::empty()), is_short(&image(&state(0, 0), 0))], [false, true]);
 }
 
@@ -99,18 +108,19 @@ fn a_trim_behind_an_open_transaction_costs_only_its_own_topic() {
 
 #[test]
 fn only_a_short_lived_topic_is_left_out_silently_if_it_is_deleted_before_its_upload() {
-    for previous in [Some(open(0, 20).finish()), None] {
+    let (with_topic, without) = (open(0, 20).finish(), Cut::new(1, Image::empty().into()));
+ for (previous, is_silent) in [(Some(with_topic), false), (None, false), (Some(without), true)] {
         let mut cut = open(0, 35);
         cut.observe(&Image::empty(), previous.as_ref()).unwrap();
-        assert_eq!(cut.shortfall().is_some(), previous.is_some());
+        assert_eq!(cut.shortfall().is_none(), is_silent);
         assert_eq!(cut.finish().image.topics().count(), 0);
     }
 }
 
 #[test]
 fn positions_are_noted_before_records_and_schemas_after_them() {
-    let stages = ["__consumer_offsets", "orders", "_schemas"].map(|topic| FlushStage::of(topic, BACKUP));
+    let stages = ["__consumer_offsets", "connect-offsets", "orders", "_schemas"].map(|topic| FlushStage::of(topic, BACKUP));
     assert_eq!(stages, FlushStage::ALL);
-    assert_eq!([SHARE_STATE_TOPIC, "connect-offsets"].map(|topic| FlushStage::of(topic, BACKUP)), [stages[0]; 2]);
+    assert_eq!([SHARE_STATE_TOPIC, "mm2-offsets.a.internal"].map(|topic| FlushStage::of(topic, BACKUP)), stages[..2]);
     assert_eq!(FlushStage::of("carbon-offsets", BucketPhase::Tiered(TieredPhase::Active)), FlushStage::Records);
 }
