@@ -78,8 +78,12 @@ pub enum MarkerOutcome {
     /// `REQUEST_TIMED_OUT`, `NOT_ENOUGH_REPLICAS`, `NOT_ENOUGH_REPLICAS_AFTER_APPEND`, `KAFKA_STORAGE_ERROR`, and errors
     /// that are not expected.
     Failed,
-    /// Another coordinator or a later epoch of the producer has taken over: `INVALID_PRODUCER_EPOCH`,
-    /// `TRANSACTION_COORDINATOR_FENCED`.
+    /// The partition has seen a later epoch of the producer, so it will never accept the marker: `INVALID_PRODUCER_EPOCH`.
+    ///
+    /// Kafka gives the transaction up here. But a client can invent such an epoch, and its unfinished commit would then prevent all
+    /// cuts of a backup. So the transaction ends without this marker. A deposed coordinator cannot store that end.
+    Obsolete,
+    /// Another coordinator has taken over: `TRANSACTION_COORDINATOR_FENCED`.
     Fenced,
 }
 
@@ -206,7 +210,7 @@ impl MarkerSender {
         for (topic, indexes) in &marker.partitions {
             for index in indexes {
                 let partitions = match outcome(topic, *index) {
-                    Some(MarkerOutcome::Written) => &mut written,
+                    Some(MarkerOutcome::Written | MarkerOutcome::Obsolete) => &mut written,
                     Some(MarkerOutcome::Failed) | None => &mut failed,
                     Some(MarkerOutcome::Fenced) => {
                         let EndedTransaction { transactional_id, producer, .. } = &marker.transaction.transaction;

@@ -148,7 +148,8 @@ fn to_wire((marker, partitions): &(TransactionMarker, TopicPartitions)) -> Writa
 fn outcome(code: ErrorCode) -> MarkerOutcome {
     match code {
         ErrorCode::None => MarkerOutcome::Written,
-        ErrorCode::InvalidProducerEpoch | ErrorCode::TransactionCoordinatorFenced => MarkerOutcome::Fenced,
+        ErrorCode::InvalidProducerEpoch => MarkerOutcome::Obsolete,
+        ErrorCode::TransactionCoordinatorFenced => MarkerOutcome::Fenced,
         _ => MarkerOutcome::Failed,
     }
 }

@@ -3,7 +3,7 @@
 
 use odradek_model::{ProducerIdAndEpoch, TransactionVersion};
 
-use super::MarkerOutcome::{Failed, Fenced, Written};
+use super::MarkerOutcome::{Failed, Fenced, Obsolete, Written};
 use super::*;
 
 fn partitions(topic: &str, indexes: &[i32]) -> TopicPartitions {
@@ -97,6 +97,15 @@ fn a_fenced_marker_ends_the_attempts_for_its_transaction_only() {
     sender.responded(BrokerId(0), Some(&responses(&[(1, 0, Fenced), (2, 0, Failed)])), MonotonicTime(5));
     sender.responded(BrokerId(1), Some(&responses(&[(1, 1, Written)])), MonotonicTime(5));
     assert_eq!(poll(&mut sender, 1_000), ["to 0: x2 t{0}"]);
+}
+
+#[test]
+fn a_producer_cannot_keep_its_commit_unfinished_with_an_invented_epoch() {
+    let mut sender = MarkerSender::default();
+    sender.add(markers(1, &[0]), 7, MonotonicTime(0));
+    assert_eq!(poll(&mut sender, 0), ["to 0: x1 t{0}"]);
+    sender.responded(BrokerId(0), Some(&responses(&[(1, 0, Obsolete)])), MonotonicTime(5));
+    assert_eq!(poll(&mut sender, 5), ["x1 t{0}"]);
 }
 
 /// KAFKA-16352: the coordinator moved away and back while the markers were out.
