@@ -3,7 +3,8 @@
 //!
 //! [`odradek_tiering::bucket_manager`] explains what may be deleted. The task works in *terms*. A term ends when the
 //! controller steps down, when a bucket conflict or the restore of the cluster begins or ends, and when backups begin.
-//! All work and all evidence are dropped then, so the next term waits for the whole `remote.log.delete.delay.ms` again.
+//! All work and all evidence are dropped then, so the next term waits for the whole `remote.log.delete.delay.ms` again. Only a cluster
+//! with backups continues at once, because it judges by the `history` in the bucket.
 //!
 //! Two loops run during a term, so that neither delays the other. One uploads the `snapshots`. The other runs rounds of
 //! `deletions` or, during a conflict, waits until a person approves the `adoption` of the bucket. With backups, one of
@@ -14,6 +15,7 @@ mod backup_choice;
 mod cuts;
 mod deletions;
 mod flush;
+mod history;
 mod last_upload;
 mod orphans;
 mod replaced;
@@ -33,12 +35,13 @@ use odradek_peers::controller::{ControllerError, ControllerHandle};
 use odradek_platform::clock::{Clock, Random};
 use odradek_replication_tasks::MetadataCache;
 use odradek_tiering::PlantedBug;
-use odradek_tiering::bucket_manager::{Comparisons, Findings, Rounds};
+use odradek_tiering::bucket_manager::{Findings, History, HistoryCost, HistorySettings, Rounds};
 use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 use tracing::{info, warn};
 
+use self::deletions::{Pass, Track};
 use crate::backups::{RestoreProgress, RestoreSource};
 use crate::bucket::{Bucket, RemoteError};
 use crate::steps::Steps;
@@ -83,8 +86,27 @@ pub struct BackupStatus {
     pub lagging: Option<String>,
     /// The progress of the running restore.
     pub restore: RestoreProgress,
+    /// The earlier moments that can be restored.
+    pub history: HistoryStatus,
     /// The topics that the latest cut in the bucket contains completely. `None` if that is unknown, or without backups.
     covered: Option<Arc<BTreeSet<TopicId>>>,
+}
+
+/// The snapshots that a cluster with backups keeps. It is the default without backups.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct HistoryStatus {
+    /// How long all snapshots are kept.
+    pub length_ms: i64,
+    /// How long the sparse snapshots are kept, or 0 if there are none.
+    pub sparse_length_ms: i64,
+    /// The oldest moment that can be restored, if it is known.
+    pub oldest_point_ms: Option<Timestamp>,
+    /// The age of that moment.
+    pub oldest_age_ms: Option<i64>,
+    /// The number of snapshots in the bucket, or 0 if it is unknown.
+    pub snapshots: usize,
+    /// An estimate of the size of the snapshots, and of the objects that the current chains do not need.
+    pub bytes: Option<u64>,
 }
 
 impl BackupStatus {
@@ -103,7 +125,7 @@ pub struct BucketManagerStatus {
     pub is_active: bool,
     /// The time since the last upload of a snapshot, or since the bucket manager became active.
     pub snapshot_age_ms: i64,
-    /// An estimate of the bytes that have expired, but are still in the bucket.
+    /// An estimate of the bytes that have expired, but are still in the bucket, although the history does not need them.
     pub delete_lag_bytes: u64,
     /// The number of uncommitted objects that are kept, because they may hold the only copy of records.
     pub kept_objects: u64,
@@ -139,9 +161,9 @@ struct Term {
 struct Progress {
     /// The time of the last snapshot, or of the term's start; `None` between terms.
     snapshot_at: Option<MonotonicTime>,
-    rounds: Rounds,
-    comparisons: Comparisons,
-    findings: Findings,
+    tracks: BTreeMap<Pass, Track>,
+    history: History,
+    history_cost: Option<HistoryCost>,
     delete_lag_bytes: u64,
     /// The last error of each loop whose latest attempt has failed, by the description of its work.
     failures: BTreeMap<&'static str, String>,
@@ -158,6 +180,10 @@ struct Progress {
 }
 
 impl Progress {
+    fn track(&mut self, pass: Pass) -> &mut Track {
+        self.tracks.entry(pass).or_default()
+    }
+
     /// Withdraws the recovery point and all cuts. `None` stands for the backups of all topics.
     fn note_lost_backup(&mut self, image: &Image, topic: Option<TopicId>) {
         let known = self.covered.take().map_or_else(|| protected_topics(image), Arc::unwrap_or_clone);
@@ -215,13 +241,16 @@ impl BucketManager {
             progress.failures.iter().map(|(work, error)| format!("The controller cannot {work}: {error}")).collect();
         problems.extend(progress.refills.clone());
         let (image, prefix) = (self.parts.metadata.image(), self.parts.bucket.full_key(""));
-        problems.extend(progress.findings.sentences(&image, &prefix, MAX_PROBLEMS - problems.len()));
+        let findings = || progress.tracks.values().map(|track| &track.findings);
+        for findings in findings() {
+            problems.extend(findings.sentences(&image, &prefix, MAX_PROBLEMS - problems.len()));
+        }
         BucketManagerStatus {
             is_active: true,
             snapshot_age_ms: self.parts.clock.monotonic().millis_since(snapshot_at),
             delete_lag_bytes: progress.delete_lag_bytes,
-            kept_objects: progress.findings.kept_objects(),
-            unknown_prefixes: progress.findings.unknown_prefixes(),
+            kept_objects: findings().map(Findings::kept_objects).sum(),
+            unknown_prefixes: findings().map(Findings::unknown_prefixes).sum(),
             has_failed_deletion: progress.failures.contains_key(deletions::WORK),
             problems,
         }
@@ -237,8 +266,22 @@ impl BucketManager {
             age_ms: progress.age_from_ms.map_or(0, |from_ms| self.parts.clock.now_ms().saturating_sub(from_ms).max(0)),
             lagging: progress.lagging.clone(),
             restore: progress.restore.clone(),
+            history: if is_enabled { self.history_status(&progress) } else { HistoryStatus::default() },
             covered: progress.covered.clone(),
         })
+    }
+
+    fn history_status(&self, progress: &Progress) -> HistoryStatus {
+        let (parts, oldest_point_ms) = (&self.parts, progress.history.oldest_point_ms());
+        let settings = HistorySettings::new(&parts.settings, &parts.metadata.image(), parts.id);
+        HistoryStatus {
+            length_ms: settings.length_ms,
+            sparse_length_ms: settings.sparse_length_ms,
+            oldest_point_ms,
+            oldest_age_ms: oldest_point_ms.map(|point_ms| parts.clock.now_ms().saturating_sub(point_ms).max(0)),
+            snapshots: progress.history.count(),
+            bytes: progress.history_cost.as_ref().map(|cost| cost.bytes().saturating_add(progress.history.bytes())),
+        }
     }
 
     fn is_backup_enabled(&self) -> bool {
@@ -286,8 +329,10 @@ impl BucketManager {
             backup_choice::store(self).await;
             return Box::pin(restores::restore_cluster(self)).await;
         }
-        let (snapshot_at, rounds) = (Some(self.parts.clock.monotonic()), Rounds::new(&self.parts.metadata.image()));
-        *self.progress.lock() = Progress { snapshot_at, rounds, age_from_ms, ..Progress::default() };
+        let whole =
+            (!term.is_backup_enabled).then(|| (Pass::Whole, Track::new(Rounds::new(&self.parts.metadata.image()))));
+        let (snapshot_at, tracks) = (Some(self.parts.clock.monotonic()), whole.into_iter().collect());
+        *self.progress.lock() = Progress { snapshot_at, tracks, age_from_ms, ..Progress::default() };
         let (uploaded, newest) = watch::channel(None);
         let objects = async {
             if let Some(BucketConflict { id, reason }) = term.conflict {
@@ -302,7 +347,14 @@ impl BucketManager {
                 adoption::run(self, id).await;
             } else {
                 info!(epoch = term.epoch, "bucket manager started");
-                tokio::join!(biased; deletions::run(self, term, newest), Box::pin(restores::restore_topics(self)));
+                let rounds = async {
+                    if term.is_backup_enabled {
+                        Box::pin(history::run(self, term, newest)).await;
+                    } else {
+                        Box::pin(deletions::run(self, term, newest)).await;
+                    }
+                };
+                tokio::join!(biased; rounds, Box::pin(restores::restore_topics(self)));
             }
         };
         let first_backup = async {
@@ -343,8 +395,15 @@ impl BucketManager {
     fn refresh_status(&self) {
         let image = self.parts.metadata.image();
         let mut progress = self.progress.lock();
-        progress.delete_lag_bytes = progress.rounds.delete_lag_bytes(&image);
-        progress.findings.drop_obsolete(&image);
+        if let Some(track) = progress.tracks.get(&Pass::Whole) {
+            progress.delete_lag_bytes = track.rounds.delete_lag_bytes(&image);
+        }
+        if let Some(cost) = &mut progress.history_cost {
+            cost.observe(&image);
+        }
+        for track in progress.tracks.values_mut() {
+            track.findings.drop_obsolete(&image);
+        }
     }
 }
 

@@ -11,7 +11,7 @@
 //!
 //! Everything else is kept. [`Rounds`] decides what to list, [`FullScan`] finds possible orphans and missing objects in a
 //! listing, and [`ChainFinder`] finds the chains that a cluster with a bucket conflict can adopt. None of them stores a
-//! whole listing.
+//! whole listing. In a cluster with backups, the [`History`] decides which snapshots are the evidence.
 
 mod chain_finder;
 mod comparisons;
@@ -20,6 +20,8 @@ mod duplicates;
 mod evidence;
 mod findings;
 mod full_scan;
+mod history;
+mod history_cost;
 mod rounds;
 mod snapshot;
 
@@ -30,6 +32,8 @@ pub use duplicates::{duplicated_until, is_duplicate};
 pub use evidence::{Evidence, is_expired};
 pub use findings::{Findings, Problem};
 pub use full_scan::{FullScan, ScanStep};
+pub use history::{AgedSnapshot, History, HistorySettings, KeptSnapshots, MAX_HISTORY_SNAPSHOTS};
+pub use history_cost::HistoryCost;
 pub use rounds::{RoundPlan, Rounds};
 pub use snapshot::{
     SNAPSHOT_HEADER_BYTES, SnapshotHeader, SnapshotKind, decode_cut, decode_snapshot, decode_snapshot_header,

@@ -66,6 +66,10 @@ pub enum PlantedBug {
     CutNotApplied,
     /// A restore commits the transactions that are open at the cut.
     CutCommitsOpenTransactions,
+    /// The bucket manager keeps snapshots only for the delay of deletions, whatever the length of the history.
+    HistoryIgnored,
+    /// The bucket manager deletes objects that only the sparse snapshots need.
+    SparseCutsIgnored,
     /// The bucket manager deletes the objects of a deleted topic that is still kept.
     DeletesKeptTopic,
     /// A restore leaves the offsets of groups above the restored ends.

@@ -83,12 +83,19 @@ fn list_text(deleted: &DeletedTopics) -> String {
 /// Says which of the topics that were just deleted can be restored. Most clusters keep none and send no report, so a
 /// missing report is not an error.
 pub(super) async fn print_kept(client: &mut Client, deleted: &[MetadataResponseTopic]) -> Result<()> {
-    let Ok(kept) = deleted_topic::list(client).await else { return Ok(()) };
+    let Ok((kept, history)) = deleted_topic::list_with_history(client).await else { return Ok(()) };
+    let purge = history.map_or_else(
+        || "removes them earlier".to_owned(),
+        |history| {
+            let time = odradek_admin::format_duration(history.longest_ms());
+            format!("gives them up, but the backup's history keeps them for up to {time} even then")
+        },
+    );
     for topic in kept.topics.iter().filter(|kept| deleted.iter().any(|one| HexId(one.topic_id.as_u128()) == kept.id)) {
         let (name, expires) = (escaped(&topic.name), time(topic.expires_ms));
         output::print(&format!(
             "the bucket keeps the uploaded records of {name} until {expires}; `odradek topic restore {name}` brings them \
-             back, and `odradek topic purge {name}` removes them earlier\n"
+             back, and `odradek topic purge {name}` {purge}\n"
         ))?;
     }
     Ok(())

@@ -187,7 +187,12 @@ fn a_deleted_topic_can_be_restored_until_it_is_purged() {
     let (dev, _bucket) = start_with_backup();
     assert_has(&dev.error(&["topic", "purge", "invoices"]), "keeps no deleted topic invoices");
     assert_eq!(dev.ok(&["topic", "delete", "clicks", "--yes"]), "deleted topic clicks\n");
-    assert_has(&dev.ok(&["topic", "delete", "invoices", "--yes"]), "`odradek topic restore invoices`");
+    wait_until("the history is measured", || status(&dev)["backup"]["history"]["bytes"].as_i64() > Some(0));
+    let history = status(&dev)["backup"]["history"].take();
+    assert!(history["lengthMs"] == 86_400_000 && history["oldestPointMs"].is_i64(), "{history}");
+    let kept = dev.ok(&["topic", "delete", "invoices", "--yes"]);
+    assert_has(&kept, "`odradek topic restore invoices`");
+    assert_has(&kept, "the backup's history keeps them for up to 1 d");
     let deleted = dev.json(&["topic", "list", "--deleted"]);
     let id = deleted["topics"][0]["id"].as_str().unwrap();
     assert_has(

@@ -79,6 +79,9 @@ pub struct BucketImage {
     /// The last value of `remote.log.backup.enable` that an active controller has specified. It applies while the controller's
     /// configuration lacks the setting, so that one forgotten line does not delete the backup.
     pub is_backup_enabled: Option<bool>,
+    /// The highest number of a snapshot when the last conflict ended. The snapshots up to it may come from another copy of the
+    /// cluster or from lost metadata, so they prove nothing about this cluster's objects.
+    pub adopted_through: u64,
 }
 
 impl BucketImage {
@@ -100,6 +103,7 @@ impl BucketImage {
 
     pub(crate) fn end_conflict(&mut self, adopted_through: u64) {
         self.known_through = self.known_through.max(adopted_through);
+        self.adopted_through = self.highest_number();
         self.conflict = None;
         self.newest_unknown = None;
     }
@@ -117,6 +121,7 @@ impl BucketImage {
             }),
             newest_unknown: self.newest_unknown.map(name),
             is_backup_enabled: self.is_backup_enabled,
+            adopted_through: self.adopted_through,
         })
     }
 }
@@ -147,6 +152,7 @@ impl Image {
             conflict: reason.map(|reason| BucketConflict { id: record.conflict_id, reason }),
             newest_unknown: record.newest_unknown.as_ref().map(name),
             is_backup_enabled: record.is_backup_enabled,
+            adopted_through: record.adopted_through,
         });
         self.keep_unknown("TieredCluster", "", unknown);
         Ok(())

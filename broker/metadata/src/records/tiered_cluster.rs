@@ -22,6 +22,9 @@ pub struct TieredClusterRecord {
     /// The last value of `remote.log.backup.enable` that an active controller has specified.
     #[prost(bool, optional, tag = "6")]
     pub is_backup_enabled: Option<bool>,
+    /// The highest number of a snapshot when the last conflict ended.
+    #[prost(uint64, tag = "7")]
+    pub adopted_through: u64,
 }
 
 /// The name of a snapshot in the bucket.

@@ -162,6 +162,10 @@ fn write_backup(text: &mut Exposition, image: &Image, status: Option<&BackupStat
     gauge("odradek_backup_interval_seconds", "Configured time between two recovery points", interval);
     let unprotected = status.map(|status| status.unprotected_topics(image).count() as f64);
     gauge("odradek_backup_unprotected_topics", "Topics whose records the backup does not cover", unprotected);
+    let oldest = status.and_then(|status| status.history.oldest_age_ms).map(|age_ms| age_ms as f64 / 1000.0);
+    gauge("odradek_backup_oldest_point_age_seconds", "Age of the oldest moment that can be restored", oldest);
+    let bytes = status.and_then(|status| status.history.bytes).map(|bytes| bytes as f64);
+    gauge("odradek_backup_history_bytes", "Estimated bytes that the bucket contains only for the history", bytes);
     gauge(
         "odradek_restore_running",
         "1 while the cluster is restored from a backup",

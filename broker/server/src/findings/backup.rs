@@ -7,7 +7,7 @@ use odradek_model::{BucketState, DELETED_TOPIC_RETENTION, TopicId, TopicName};
 use odradek_security::acl::{Operation, ResourceType};
 use odradek_status_api::RestoreView;
 use odradek_tiering_tasks::backups::RestoreProgress;
-use odradek_wire::messages::{BackupReport, DeletedTopicReport, TopicRestoreReport};
+use odradek_wire::messages::{BackupReport, DeletedTopicReport, HistoryReport, TopicRestoreReport};
 
 use super::signed;
 use crate::authorization::Access;
@@ -75,7 +75,13 @@ impl Broker {
                 .filter_map(|(id, topic)| deleted_topic_report(*id, topic, retention_ms))
                 .collect(),
             topic_restore: restore.unwrap_or_default(),
-            ..BackupReport::default()
+            history: HistoryReport {
+                length_ms: status.history.length_ms,
+                sparse_length_ms: status.history.sparse_length_ms,
+                oldest_point_ms: status.history.oldest_point_ms.unwrap_or(0),
+                snapshots: i32::try_from(status.history.snapshots).unwrap_or(i32::MAX),
+                bytes: status.history.bytes.map_or(-1, signed),
+            },
         })
     }
 

@@ -1,14 +1,17 @@
 // SPDX-License-Identifier: Apache-2.0
 //! The rounds in which the bucket manager lists the bucket and deletes what a snapshot proves to be unneeded.
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
 use odradek_metadata::{AlterBackup, AlterBucket, MAX_FORGOTTEN_TOPICS};
-use odradek_model::{BackupPhase, ObjectName, Offset, TopicId, TopicIdPartition};
+use odradek_model::{BackupPhase, BucketState, ObjectName, Offset, TopicId, TopicIdPartition};
 use odradek_tiering::PlantedBug;
-use odradek_tiering::bucket_manager::{Evidence, Findings, FullScan, Problem, RoundPlan, ScanStep, is_expired};
-use odradek_tiering::keys::{ParsedKey, object_key, parse_key, partition_prefix, snapshot_key};
+use odradek_tiering::bucket_manager::{
+    Comparisons, Evidence, Findings, FullScan, Problem, RoundPlan, Rounds, ScanStep, is_expired,
+};
+use odradek_tiering::keys::{ParsedKey, SNAPSHOT_PREFIX, object_key, parse_key, partition_prefix, snapshot_key};
 use tokio::sync::watch;
 use tokio::time::Instant;
 use tracing::{debug, warn};
@@ -23,8 +26,8 @@ use crate::fallback;
 
 /// What the status says that the controller cannot do.
 pub(super) const WORK: &str = "delete unneeded objects";
-const DELETE_DELAY: &str = "remote.log.delete.delay.ms";
-const FULL_LISTING_INTERVAL: &str = "remote.log.full.listing.interval.ms";
+pub(super) const DELETE_DELAY: &str = "remote.log.delete.delay.ms";
+pub(super) const FULL_LISTING_INTERVAL: &str = "remote.log.full.listing.interval.ms";
 /// The partitions whose replaced objects are compared at a time, with up to 4 MiB each. A slow partition takes about 20
 /// requests in a round, so at 30 ms for each an hour is enough for 20,000 partitions.
 const MAX_COMPARED_PARTITIONS: usize = 4;
@@ -32,7 +35,41 @@ const MAX_COMPARED_PARTITIONS: usize = 4;
 /// with which a turn begins cost little.
 const TURN: Duration = Duration::from_secs(5);
 
-/// Takes the newest snapshot, waits until it is old enough, runs a round, and starts over.
+/// What one pass over the bucket judges by, and what it does. A round of a cluster with backups has several passes.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub(super) enum Pass {
+    /// Without backups: deletes, and looks for lost objects, by a snapshot that is as old as the delay.
+    Whole,
+    /// Looks for lost objects by metadata that is as old as the delay, and deletes nothing.
+    Check,
+    /// Deletes by the oldest kept cut.
+    Oldest,
+    /// Deletes by the first cut of the dense history, but only objects that are newer than the sparse cuts.
+    Dense,
+}
+
+impl Pass {
+    /// Whether later metadata may have replaced much of the evidence's chains.
+    fn is_historic(self) -> bool {
+        matches!(self, Self::Oldest | Self::Dense)
+    }
+}
+
+/// What a pass hands on to the same pass of the next round.
+#[derive(Debug, Default)]
+pub(super) struct Track {
+    pub(super) rounds: Rounds,
+    comparisons: Comparisons,
+    pub(super) findings: Findings,
+}
+
+impl Track {
+    pub(super) fn new(rounds: Rounds) -> Self {
+        Self { rounds, ..Self::default() }
+    }
+}
+
+/// Takes the newest snapshot, waits until it is old enough, runs a round, and starts over. This is for clusters without backups.
 pub(super) async fn run(manager: &BucketManager, term: Term, mut newest: watch::Receiver<Option<Arc<Uploaded>>>) {
     let parts = &manager.parts;
     while newest.changed().await.is_ok() {
@@ -54,13 +91,29 @@ async fn run_round(manager: &BucketManager, term: Term, snapshot: &Uploaded) -> 
     }
     let live =
         manager.planted.has(PlantedBug::DeletesByLiveMetadata).then(|| Evidence::new(&parts.metadata.image(), name));
-    let evidence = live.as_ref().unwrap_or(&snapshot.evidence);
-    let started = parts.clock.monotonic();
-    let plan = manager.progress.lock().rounds.plan(evidence, started, parts.settings.number(FULL_LISTING_INTERVAL));
+    run_pass(manager, term, Pass::Whole, live.as_ref().unwrap_or(&snapshot.evidence), &[]).await
+}
+
+/// Judges the bucket by `evidence`, but spares the objects that the `sparse` cuts may need.
+pub(super) async fn run_pass(
+    manager: &BucketManager,
+    term: Term,
+    pass: Pass,
+    evidence: &Evidence,
+    sparse: &[Arc<Evidence>],
+) -> Result<(), ManagerError> {
+    let parts = &manager.parts;
+    let (started, full_interval_ms) = (parts.clock.monotonic(), parts.settings.number(FULL_LISTING_INTERVAL));
+    let mut plan = manager.progress.lock().track(pass).rounds.plan(evidence, started, full_interval_ms);
+    plan.prefixes.retain(|prefix| pass == Pass::Whole || prefix != SNAPSHOT_PREFIX);
     let mut round = Round {
         manager,
         term,
+        pass,
         evidence,
+        sparse: if manager.planted.has(PlantedBug::SparseCutsIgnored) { &[] } else { sparse },
+        checked: None,
+        suspects: BTreeMap::new(),
         findings: Findings::default(),
         failure: None,
         failed_prefixes: BTreeSet::new(),
@@ -78,15 +131,16 @@ async fn run_round(manager: &BucketManager, term: Term, snapshot: &Uploaded) -> 
         warn!(%first, "listing of the bucket found objects that need attention");
     }
     let mut progress = manager.progress.lock();
-    let earlier = std::mem::take(&mut progress.findings);
+    let track = progress.track(pass);
+    let earlier = std::mem::take(&mut track.findings);
     if plan.is_full && listed.is_ok() {
-        findings.keep_unexamined(earlier, |key| progress.comparisons.contains(key));
+        findings.keep_unexamined(earlier, |key| track.comparisons.contains(key));
     } else {
         findings.keep(earlier);
     }
-    progress.findings = findings;
+    track.findings = findings;
     listed?;
-    progress.rounds.complete(evidence, &plan, started, failed_prefixes);
+    track.rounds.complete(evidence, &plan, started, failed_prefixes);
     failure.map_or(Ok(()), |error| Err(error.into()))
 }
 
@@ -100,7 +154,14 @@ fn publish_failure(manager: &BucketManager, error: &RemoteError) {
 struct Round<'a> {
     manager: &'a BucketManager,
     term: Term,
+    pass: Pass,
     evidence: &'a Evidence,
+    /// The older cuts whose objects have to stay.
+    sparse: &'a [Arc<Evidence>],
+    /// The object of a chain that a check has read last, and the offsets for which that check holds.
+    checked: Option<(TopicIdPartition, ObjectName, Range<Offset>)>,
+    /// The newest unreadable object that a historic pass has met in each partition.
+    suspects: BTreeMap<TopicIdPartition, (ObjectName, RemoteError)>,
     findings: Findings,
     /// A failed read or deletion. The round goes on, so that one locked object does not keep all later ones in the bucket.
     failure: Option<RemoteError>,
@@ -118,14 +179,17 @@ struct Round<'a> {
 
 impl Round<'_> {
     async fn run(&mut self, plan: &RoundPlan) -> Result<(), ManagerError> {
-        // Expired objects need no comparison, so they wait for none. The older snapshots go first, so that a restore cannot
-        // choose one whose objects are being deleted.
-        self.scan_prefixes(&plan.prefixes).await?;
-        // This precedes the full listing, which would examine each replaced object with several requests.
-        Box::pin(self.delete_replaced()).await?;
+        if self.pass != Pass::Check {
+            // Expired objects need no comparison, so they wait for none. The older snapshots go first, so that a restore cannot
+            // choose one whose objects are being deleted.
+            self.scan_prefixes(&plan.prefixes).await?;
+            // This precedes the full listing, which would examine each replaced object with several requests.
+            Box::pin(self.delete_replaced()).await?;
+        }
         if plan.is_full {
             self.scan_bucket().await?;
         }
+        Box::pin(self.report_suspects()).await;
         let parts = &self.manager.parts;
         for (key, generation) in std::mem::take(&mut self.broken_backups) {
             self.manager.check_term(self.term)?;
@@ -136,17 +200,39 @@ impl Round<'_> {
         Ok(())
     }
 
+    /// Raises the alert for the suspects that the current chains still contain. A new upload of a backup would not bring the others back.
+    async fn report_suspects(&mut self) {
+        let (manager, image) = (self.manager, self.manager.parts.metadata.image());
+        for (key, (name, error)) in std::mem::take(&mut self.suspects) {
+            let state = image.bucket_state(key).filter(|state| state.objects.is_some() && !is_expired(state, &name));
+            if let Some(state) = state
+                && let Ok(entry) = (LiveChain { manager, key, state }).entry_at(name.base.max(state.log_start.0)).await
+                && entry.name == name
+            {
+                self.report_lost(key, &name, &error);
+            } else {
+                warn!(%error, "the history has lost an object; some earlier moments cannot be restored completely");
+            }
+        }
+    }
+
+    fn is_spared(&self, key: &ParsedKey) -> bool {
+        // In a cluster with backups, the history decides about the snapshots.
+        (self.pass != Pass::Whole && matches!(key, ParsedKey::Snapshot(_)))
+            || self.sparse.iter().any(|cut| cut.may_need(key))
+    }
+
     async fn delete_replaced(&mut self) -> Result<(), ManagerError> {
-        let (manager, term) = (self.manager, self.term);
+        let (manager, term, pass, sparse) = (self.manager, self.term, self.pass, self.sparse);
         let is_early = manager.planted.has(PlantedBug::DeletesMergedInputsEarly);
         let live = is_early.then(|| Evidence::new(&manager.parts.metadata.image(), self.evidence.snapshot));
         let evidence = live.as_ref().unwrap_or(self.evidence);
-        let merged = manager.progress.lock().rounds.merged_partitions(evidence);
+        let merged = manager.progress.lock().track(pass).rounds.merged_partitions(evidence);
         for (key, from) in merged {
             self.defer(key, from);
         }
         let (started, budget) = (Instant::now(), self.budget);
-        let next_turn = || manager.progress.lock().comparisons.pop();
+        let next_turn = || manager.progress.lock().track(pass).comparisons.pop();
         let failures = in_parallel(MAX_COMPARED_PARTITIONS, |_| async move {
             // A partition that fails stays out of the queue until the comparisons of this round have ended.
             let mut failures = Vec::new();
@@ -156,8 +242,8 @@ impl Round<'_> {
                 let Some(state) = evidence.state(key) else { continue };
                 let from = from.max(state.log_start.0);
                 let Some(objects) = state.objects.filter(|_| from < state.tiered_end()) else { continue };
-                match (LiveChain { manager, key, state }).delete_replaced(term, from, TURN).await {
-                    Ok(Some(next)) => manager.progress.lock().comparisons.push(key, next),
+                match (LiveChain { manager, key, state }).delete_replaced(term, from, TURN, sparse).await {
+                    Ok(Some(next)) => manager.progress.lock().track(pass).comparisons.push(key, next),
                     Ok(None) => {}
                     Err(ManagerError::Remote(error)) => {
                         publish_failure(manager, &error);
@@ -208,16 +294,22 @@ impl Round<'_> {
         let deleted_by_ms = parts.clock.now_ms().saturating_sub(parts.settings.number(FULL_LISTING_INTERVAL));
         let mut scan = FullScan::new(self.evidence);
         let mut listing = Listing::new(parts, "");
+        let is_historic = self.pass.is_historic();
         while let Some(page) = listing.next_page().await? {
-            self.delete_expired(&page).await?;
+            if self.pass != Pass::Check {
+                self.delete_expired(&page).await?;
+            }
             for listed in page {
                 match parse_key(&listed.key) {
                     ParsedKey::Object(key, name) => {
-                        self.findings.add_if_unknown(&parts.metadata.image(), key);
+                        if !is_historic {
+                            self.findings.add_if_unknown(&parts.metadata.image(), key);
+                        }
                         for step in scan.visit(key, name, listed.size) {
                             self.take_or_defer_step(key, step).await?;
                         }
                     }
+                    _ if is_historic => {}
                     ParsedKey::Substitute(key, _) => {
                         self.findings.add_if_unknown(&parts.metadata.image(), key);
                         scan.note_occupied(key.topic);
@@ -232,6 +324,9 @@ impl Round<'_> {
                 self.report(key, head, Problem::Missing);
             }
         }
+        if is_historic {
+            return Ok(());
+        }
         for topics in scan.emptied_topics(deleted_by_ms).chunks(MAX_FORGOTTEN_TOPICS) {
             let command = AlterBucket::ForgetTopics(topics.iter().copied().collect());
             execute(parts, command).await?;
@@ -243,7 +338,11 @@ impl Round<'_> {
     /// as it does after a failure. They delete only the inputs of merges, so other orphans wait for the next full listing.
     async fn take_or_defer_step(&mut self, key: TopicIdPartition, step: ScanStep) -> Result<(), ManagerError> {
         let ScanStep::Examine { name, .. } = step else { return self.take_step(key, step).await };
-        if self.examination_time >= self.budget || self.manager.progress.lock().comparisons.contains(key) {
+        if self.is_spared(&ParsedKey::Object(key, name)) || self.is_checked(key, &name) {
+            return Ok(());
+        }
+        let is_waiting = self.manager.progress.lock().track(self.pass).comparisons.contains(key);
+        if self.examination_time >= self.budget || is_waiting {
             self.defer(key, name.base);
             return Ok(());
         }
@@ -253,8 +352,17 @@ impl Round<'_> {
         Ok(())
     }
 
+    /// Whether the check has just read the object that has replaced this one. The history keeps all inputs of a day's merges.
+    fn is_checked(&self, key: TopicIdPartition, name: &ObjectName) -> bool {
+        self.checked.as_ref().is_some_and(|(checked_key, live, offsets)| {
+            *checked_key == key && live != name && offsets.start <= name.base && name.end <= offsets.end
+        })
+    }
+
     fn defer(&self, key: TopicIdPartition, from: Offset) {
-        self.manager.progress.lock().comparisons.push(key, from);
+        if self.pass != Pass::Check {
+            self.manager.progress.lock().track(self.pass).comparisons.push(key, from);
+        }
     }
 
     async fn take_step(&mut self, key: TopicIdPartition, step: ScanStep) -> Result<(), ManagerError> {
@@ -276,6 +384,15 @@ impl Round<'_> {
                 Ok(entry) => self.report(key, entry.name, Problem::Missing),
                 Err(error) => self.read_failed(key, &state.objects.unwrap_or_default().head.name, error),
             },
+            ScanStep::Examine { name, size } if self.pass == Pass::Check => match chain.check(name).await {
+                Ok((live, _)) if live.name == name && live.size != size => self.report(key, name, Problem::WrongSize),
+                Ok((_, Some(Verdict::ChainUnreadable(live, error)))) => self.read_failed(key, &live, error),
+                Ok((live, _)) => self.checked = Some((key, live.name, live.name.base..live.name.end.max(name.end))),
+                Err(error) => self.read_failed(key, &name, error),
+            },
+            // A cut may contain a later leader epoch than its state, so the former leader may have committed this generation.
+            ScanStep::Examine { name, .. } if self.pass.is_historic() && self.is_committed_later(key, state, &name) => {
+            }
             ScanStep::Examine { name, size } => match chain.examine(name, size).await {
                 Ok(Verdict::Live { size: uploaded }) if uploaded != size => self.report(key, name, Problem::WrongSize),
                 Ok(Verdict::Live { .. } | Verdict::Gone) => {}
@@ -292,6 +409,12 @@ impl Round<'_> {
         Ok(())
     }
 
+    fn is_committed_later(&self, key: TopicIdPartition, judged: &BucketState, name: &ObjectName) -> bool {
+        let image = self.manager.parts.metadata.image();
+        name.generation > judged.generation
+            && image.bucket_state(key).is_none_or(|current| current.generation >= name.generation)
+    }
+
     /// Whether replicas have uploaded substitutes for the unreadable objects from `offset` on.
     async fn is_replaced(&self, key: TopicIdPartition, offset: Offset) -> bool {
         let Some(state) = self.evidence.state(key).filter(|state| state.phase.is_tiered()) else { return false };
@@ -300,7 +423,9 @@ impl Round<'_> {
     }
 
     fn report(&mut self, key: TopicIdPartition, name: ObjectName, problem: Problem) {
-        self.findings.add(key, name, problem);
+        if problem == Problem::KeptOrphan || !self.pass.is_historic() {
+            self.findings.add(key, name, problem);
+        }
         let object = self.manager.parts.bucket.full_key(&object_key(key, &name));
         let error = match problem {
             Problem::KeptOrphan => return,
@@ -310,14 +435,22 @@ impl Round<'_> {
         self.read_failed(key, &name, error);
     }
 
-    /// Raises the alert for a missing or damaged object, unless the offsets of `name` have been deleted since the snapshot.
     fn read_failed(&mut self, key: TopicIdPartition, name: &ObjectName, error: RemoteError) {
-        let parts = &self.manager.parts;
         if matches!(error, RemoteError::Unavailable(_)) {
             self.defer(key, name.base);
             self.note_failure(error);
-        } else if let Some(state) = parts.metadata.image().bucket_state(key).filter(|state| !is_expired(state, name)) {
-            parts.bucket.report_unreadable(&error);
+        } else if self.pass.is_historic() {
+            self.suspects.insert(key, (*name, error));
+        } else {
+            self.report_lost(key, name, &error);
+        }
+    }
+
+    /// Raises the alert for a missing or damaged object, unless the offsets of `name` have been deleted since the snapshot.
+    fn report_lost(&mut self, key: TopicIdPartition, name: &ObjectName, error: &RemoteError) {
+        let parts = &self.manager.parts;
+        if let Some(state) = parts.metadata.image().bucket_state(key).filter(|state| !is_expired(state, name)) {
+            parts.bucket.report_unreadable(error);
             let is_same_chain = self.evidence.state(key).is_some_and(|judged| judged.generation == state.generation);
             if state.phase == BackupPhase::Uploading && is_same_chain {
                 self.broken_backups.insert(key, state.generation);
@@ -332,22 +465,25 @@ impl Round<'_> {
 
     /// Each topic gets its own request, because a store may deny a whole request for one of its keys.
     async fn delete_expired(&mut self, page: &[ListedKey]) -> Result<(), ManagerError> {
-        let mut by_topic: BTreeMap<Option<TopicId>, (Vec<String>, BTreeSet<TopicIdPartition>)> = BTreeMap::new();
+        let mut by_topic: BTreeMap<Option<TopicId>, (Vec<String>, BTreeSet<TopicIdPartition>, u64)> = BTreeMap::new();
         for listed in page {
             let parsed = parse_key(&listed.key);
-            if self.evidence.is_expired(&parsed) {
+            if self.evidence.is_expired(&parsed) && !self.is_spared(&parsed) {
                 let partition = match parsed {
                     ParsedKey::Object(key, _) | ParsedKey::Substitute(key, _) => Some(key),
                     ParsedKey::Snapshot(_) | ParsedKey::Probe | ParsedKey::Unknown => None,
                 };
-                let (keys, partitions) = by_topic.entry(partition.map(|key| key.topic)).or_default();
+                let (keys, partitions, bytes) = by_topic.entry(partition.map(|key| key.topic)).or_default();
+                *bytes = bytes.saturating_add(listed.size);
                 keys.push(listed.key.clone());
                 partitions.extend(partition);
             }
         }
-        for (topic, (keys, partitions)) in by_topic {
+        for (topic, (keys, partitions, bytes)) in by_topic {
             if !self.delete(topic, &keys).await? {
                 self.failed_prefixes.extend(partitions.into_iter().map(partition_prefix));
+            } else if let Some(cost) = &mut self.manager.progress.lock().history_cost {
+                cost.note_deleted(bytes);
             }
         }
         Ok(())

@@ -51,6 +51,13 @@ impl LiveChain<'_> {
         })
     }
 
+    /// Reads only the footers of the chain's objects that a listed object overlaps, since it may hide their loss in a listing. Returns
+    /// the first of them, and the verdict if one is unreadable.
+    pub(super) async fn check(&self, name: ObjectName) -> Result<(ObjectEntry, Option<Verdict>), RemoteError> {
+        let live = self.entry_at(name.base.max(self.state.log_start.0)).await?;
+        Ok((live, if live.name == name { None } else { self.find_unreadable(live, name.end, 0..0).await? }))
+    }
+
     /// Judges an object that ends between the log start and the tiered end. Fails if the store is unavailable, or if the
     /// head's list cannot be read.
     pub(super) async fn examine(&self, name: ObjectName, size: u64) -> Result<Verdict, RemoteError> {

@@ -4,11 +4,12 @@
 //! The proof is the same as for an orphan: the object is not in the chain of a snapshot that is old enough, and that chain
 //! contains each of its batches. But one read of a merged object serves for all its inputs. Whatever is not proven here is left
 //! to the full listing, which also reports it.
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use odradek_model::{ObjectEntry, ObjectName, Offset};
-use odradek_tiering::bucket_manager::is_duplicate;
+use odradek_tiering::bucket_manager::{Evidence, is_duplicate};
 use odradek_tiering::keys::{ParsedKey, object_key, parse_key, partition_prefix};
 use odradek_tiering::merge::MAX_MERGED_BYTES;
 use tokio::time::Instant;
@@ -32,12 +33,13 @@ struct Cursor {
 
 impl LiveChain<'_> {
     /// Deletes the duplicates of the chain's small objects, from the object that contains `from` on. If that takes longer than
-    /// `turn`, it returns the offset from which the next turn continues.
+    /// `turn`, it returns the offset from which the next turn continues. It spares the objects that the `sparse` cuts may need.
     pub(super) async fn delete_replaced(
         &self,
         term: Term,
         from: Offset,
         turn: Duration,
+        sparse: &[Arc<Evidence>],
     ) -> Result<Option<Offset>, ManagerError> {
         let (parts, generation) = (&self.manager.parts, self.state.generation);
         let started = Instant::now();
@@ -61,7 +63,8 @@ impl LiveChain<'_> {
                 if has_ended {
                     break;
                 }
-                if Box::pin(self.is_replaced(&mut cursor, name, listed.size)).await? {
+                let is_spared = sparse.iter().any(|cut| cut.may_need(&ParsedKey::Object(self.key, name)));
+                if !is_spared && Box::pin(self.is_replaced(&mut cursor, name, listed.size)).await? {
                     duplicates.push(listed.key);
                     has_advanced = true;
                 }

@@ -10,7 +10,7 @@ use std::time::Duration;
 use odradek_metadata::{AlterBackup, AlterBucket, Image, MAX_SNAPSHOT_NAMES};
 use odradek_model::{BackupPhase, DELETED_TOPIC_RETENTION, MonotonicTime, SnapshotName};
 use odradek_platform::threads::on_blocking_thread;
-use odradek_tiering::bucket_manager::{Cut, Evidence, encode_snapshot};
+use odradek_tiering::bucket_manager::{Cut, Evidence, History, decode_snapshot_header, encode_snapshot};
 use odradek_tiering::keys::{ParsedKey, SNAPSHOT_PREFIX, parse_key, snapshot_key};
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout};
@@ -53,9 +53,7 @@ pub(super) async fn run(manager: &BucketManager, term: Term, newest: &watch::Sen
         let pause = async {
             let Some(uploaded) = outcome else { return back_off.wait().await };
             manager.progress.lock().snapshot_at = Some(manager.parts.clock.monotonic());
-            if let Some(uploaded) = uploaded {
-                newest.send_replace(Some(Arc::new(uploaded)));
-            }
+            newest.send_replace(uploaded.map(Arc::new));
             back_off = BackOff::new(settings);
             // The time of a cut must not add to the age of the next recovery point.
             wait_for_interval(&manager.parts, if term.is_backup_enabled { started } else { Instant::now() }).await;
@@ -101,7 +99,7 @@ pub(super) async fn inherit_age(manager: &BucketManager) {
     }
 }
 
-fn interval(parts: &ManagerParts) -> Duration {
+pub(super) fn interval(parts: &ManagerParts) -> Duration {
     let millis = parts.settings.current_number(&parts.metadata.image(), parts.id, "remote.log.snapshot.interval.ms");
     Duration::from_millis(millis as u64)
 }
@@ -133,6 +131,9 @@ async fn prepare(manager: &BucketManager, term: Term, cuts: &mut Cuts) -> Result
         let had_snapshots = parts.metadata.image().bucket().highest_number() > 0;
         let is_emptied = had_snapshots && listed.highest_number == 0 && is_oldest_backup_missing(parts).await?;
         manager.check_term(term)?;
+        if had_snapshots && listed.highest_number == 0 {
+            manager.progress.lock().history = History::default();
+        }
         if is_emptied {
             // Idle partitions would otherwise count as backed up until the next full listing.
             manager.progress.lock().note_lost_backup(&parts.metadata.image(), None);
@@ -182,8 +183,7 @@ fn has_backup(image: &Image) -> bool {
     image.topics().flat_map(|topic| topic.bucket_states()).any(|(_, state)| state.phase == BackupPhase::Uploading)
 }
 
-/// Returns `None` for the snapshot of a cluster with backups that has no cut. It proves nothing to be unneeded, since a restore would
-/// take an earlier cut instead, and since an open cut may still need older objects.
+/// Returns `None` in a cluster with backups, which reads its evidence back from the bucket.
 async fn upload(manager: &BucketManager, term: Term, cuts: &mut Cuts) -> Result<Option<Uploaded>, ManagerError> {
     let parts = &manager.parts;
     if term.conflict.is_none() {
@@ -216,17 +216,18 @@ async fn upload(manager: &BucketManager, term: Term, cuts: &mut Cuts) -> Result<
         let with_defaults = |image: &Image| image.with_file_defaults(&settings);
         let cut = cut.map(|cut| Cut { image: Arc::new(with_defaults(&cut.image)), ..Cut::clone(&cut) });
         let bytes = encode_snapshot(&with_defaults(&image), name, now_ms, term.is_backup_enabled, cut.as_ref());
-        let judged = if term.is_backup_enabled { cut.as_ref().map(|cut| &cut.image) } else { Some(&image) };
-        (
-            bytes,
-            judged.map(|image| Evidence::new(image, name)),
-            cut.as_ref().map(|cut| &protected_topics(&cut.image) - &cut.incomplete),
-        )
+        let evidence = (!term.is_backup_enabled).then(|| Evidence::new(&image, name));
+        (bytes, evidence, cut.as_ref().map(|cut| &protected_topics(&cut.image) - &cut.incomplete))
     })
     .await;
     let key = snapshot_key(name);
     parts.bucket.with_retries(|| parts.bucket.put(&key, bytes.clone())).await?;
     let mut progress = manager.progress.lock();
+    if term.is_backup_enabled
+        && let Ok(header) = decode_snapshot_header(&bytes)
+    {
+        progress.history.note_upload(header, bytes.len() as u64);
+    }
     if let Some(covered) = covered.filter(|_| progress.lost_backups == lost_backups) {
         progress.set_recovery_point(point_ms);
         progress.covered = Some(Arc::new(covered));

@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 //! The bucket manager with a bucket in memory and the controller's real decisions, on a paused clock.
 mod backup;
+mod history;
 mod isolation;
 mod lost_objects;
 mod merges;
@@ -18,8 +19,8 @@ use odradek_metadata::{
     decide,
 };
 use odradek_model::{
-    BACKUP_ENABLE, BucketPhase, BucketState, ClusterId, DELETED_TOPIC_RETENTION, LogStart, ObjectName, Offset,
-    TieredObjects, TieredPhase, TopicId, TopicIdPartition,
+    BACKUP_ENABLE, BACKUP_HISTORY, BucketPhase, BucketState, ClusterId, DELETED_TOPIC_RETENTION, LogStart, ObjectName,
+    Offset, TieredObjects, TieredPhase, TopicId, TopicIdPartition,
 };
 use odradek_objects::{MemoryStore, Operation, StoreErrorKind, StoreFaults};
 use odradek_peers::controller::{CommittedReply, ControllerInbox, ControllerStatus, NodeEvent, channel};
@@ -64,7 +65,10 @@ impl Test {
     fn with(phase: BucketPhase, further_settings: &[(&str, &str)]) -> Self {
         let seconds = [("delete.delay", DELAY), ("full.listing.interval", FULL_INTERVAL), ("snapshot.interval", 10)];
         let settings = seconds.map(|(name, seconds)| (format!("remote.log.{name}.ms"), (seconds * 1000).to_string()));
-        let further = further_settings.iter().map(|&(name, value)| (name.to_owned(), value.to_owned()));
+        let further = [(BACKUP_HISTORY, "0")]
+            .iter()
+            .chain(further_settings)
+            .map(|&(name, value)| (name.to_owned(), value.to_owned()));
         let settings = Arc::new(BrokerSettings::parse(settings.into_iter().chain(further).collect()).unwrap());
         let leaders = Arc::new(Leaders::default());
         let platform = Platform::start();

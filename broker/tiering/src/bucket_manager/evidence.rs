@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 //! The part of a metadata snapshot by which the bucket manager judges objects.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use odradek_metadata::Image;
@@ -23,6 +23,7 @@ pub struct Evidence {
     pub(super) partitions: BTreeMap<TopicIdPartition, (Arc<BucketState>, LeaderEpoch)>,
     /// The time of each deletion, except for topics that are kept for a restore.
     pub(super) deleted_topics: BTreeMap<TopicId, Timestamp>,
+    kept_topics: BTreeSet<TopicId>,
 }
 
 /// Whether neither this state of a partition nor any later one needs the object.
@@ -42,7 +43,9 @@ impl Evidence {
         let deletes_kept = Planted::<PlantedBug>::default().has(PlantedBug::DeletesKeptTopic);
         let released = image.deleted_tiered_topics().filter(|(_, topic)| topic.kept.is_none() || deletes_kept);
         let deleted_topics = released.map(|(id, topic)| (id, topic.deleted_ms)).collect();
-        Self { snapshot, has_conflict: image.bucket_conflict().is_some(), partitions, deleted_topics }
+        let kept = image.deleted_tiered_topics().filter(|(_, topic)| topic.kept.is_some());
+        let kept_topics = kept.map(|(id, _)| id).collect();
+        Self { snapshot, has_conflict: image.bucket_conflict().is_some(), partitions, deleted_topics, kept_topics }
     }
 
     /// The state of a partition in the snapshot.
@@ -72,6 +75,20 @@ impl Evidence {
             },
             ParsedKey::Snapshot(name) => name.number < self.snapshot.number,
             ParsedKey::Probe | ParsedKey::Unknown => false,
+        }
+    }
+
+    /// Whether this snapshot or an earlier one may need an object. Otherwise the object was committed later, or never.
+    pub fn may_need(&self, key: &ParsedKey) -> bool {
+        let (key, position) = match key {
+            ParsedKey::Object(key, name) => (key, (name.generation, name.end)),
+            // A substitute that begins within the chain may replace one of its objects.
+            ParsedKey::Substitute(key, name) => (key, (name.generation, name.base.saturating_add(1))),
+            ParsedKey::Snapshot(_) | ParsedKey::Probe | ParsedKey::Unknown => return false,
+        };
+        match self.state(*key) {
+            Some(state) => position <= (state.generation, state.tiered_end()),
+            None => self.deleted_topics.contains_key(&key.topic) || self.kept_topics.contains(&key.topic),
         }
     }
 

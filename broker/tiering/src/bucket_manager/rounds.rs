@@ -60,6 +60,12 @@ impl Rounds {
         Self { partitions: states.map(|(key, state)| (key, DeletedPart::new(state))).collect(), ..Self::default() }
     }
 
+    /// Like [`Self::new`], for rounds whose first evidence is older than the current metadata.
+    pub fn since(evidence: &Evidence) -> Self {
+        let partitions = evidence.partitions.iter().map(|(key, (state, _))| (*key, DeletedPart::new(state)));
+        Self { partitions: partitions.collect(), ..Self::default() }
+    }
+
     /// Plans the round that judges by `evidence`.
     pub fn plan(&self, evidence: &Evidence, now: MonotonicTime, full_interval_ms: i64) -> RoundPlan {
         let mut prefixes = self.failed_prefixes.clone();
@@ -115,8 +121,17 @@ impl Rounds {
     /// An estimate of the bytes that have expired by the current image, but are not deleted yet. It leaves out partitions
     /// that are newer than the last round.
     pub fn delete_lag_bytes(&self, image: &Image) -> u64 {
+        self.expired_bytes(|key| image.bucket_state(key).map(|state| &**state))
+    }
+
+    /// Like [`Self::delete_lag_bytes`], but leaves out what has expired since the evidence, and is therefore kept on purpose.
+    pub fn overdue_bytes(&self, evidence: &Evidence) -> u64 {
+        self.expired_bytes(|key| evidence.state(key))
+    }
+
+    fn expired_bytes<'a>(&self, state_of: impl Fn(TopicIdPartition) -> Option<&'a BucketState>) -> u64 {
         let lags = self.partitions.iter().map(|(key, deleted)| {
-            let state = image.bucket_state(*key).filter(|state| state.generation == deleted.start.0);
+            let state = state_of(*key).filter(|state| state.generation == deleted.start.0);
             let expired = state.and_then(|state| state.objects?.oldest.bytes_before.checked_sub(deleted.bytes_before));
             expired.unwrap_or(deleted.remote_bytes)
         });

@@ -44,7 +44,7 @@ impl Steps for Leaders {
 
 impl Test {
     /// A backup that ends at 30, and a leader that reports this log end.
-    fn backup(log_end: Offset) -> Self {
+    pub(super) fn backup(log_end: Offset) -> Self {
         let mut test = Self::with(BucketPhase::Backup(BackupPhase::Uploading), &[(BACKUP_ENABLE, "true")]);
         test.elect(test.key, 1);
         *test.leaders.log_end.lock() = log_end;
@@ -72,11 +72,11 @@ impl Test {
         key
     }
 
-    fn set_default(&mut self, name: &str, value: &str) {
+    pub(super) fn set_default(&mut self, name: &str, value: &str) {
         self.apply(&[BrokerSettingRecord { broker_id: -1, name: name.into(), value: Some(value.into()) }.into()]);
     }
 
-    fn state(&self) -> BucketState {
+    pub(super) fn state(&self) -> BucketState {
         **self.image.bucket_state(self.key).unwrap()
     }
 
@@ -171,12 +171,11 @@ async fn a_broken_hold_gives_no_cut_and_the_status_says_why() {
 #[tokio::test(start_paused = true)]
 async fn the_objects_of_the_last_cut_stay_until_there_is_a_newer_one() {
     let mut test = Test::backup(30);
-    test.set_default(odradek_model::BACKUP_HISTORY, "0");
     test.run_for(30).await;
     *test.leaders.broken.lock() = Some(BackupStepRequest::HOLD_RECORDS);
     test.run_for(30).await;
     test.commit(20, 30);
-    test.run_for(3 * DELAY).await;
+    test.run_for(4 * DELAY).await;
     assert_eq!(test.stored_bases(), [0, 10, 20, 30]);
 }
 
@@ -237,7 +236,7 @@ async fn without_the_setting_backups_are_dropped_and_no_leader_is_asked() {
 async fn the_orphan_of_a_backup_is_deleted_although_it_differs() {
     let mut test = Test::backup(30);
     let orphan = test.upload(None, 25, Some(24));
-    test.run_for(2 * DELAY).await;
+    test.run_for(3 * DELAY).await;
     assert_eq!((test.is_stored(&orphan), test.stored_bases()), (false, vec![0, 10, 20, 30]));
     assert_eq!(test.state().tiered_end(), 30);
 }
@@ -346,7 +345,7 @@ async fn a_tiered_object_beside_a_backup_is_kept() {
     let mut test = Test::backup(30);
     (test.phase, test.generation) = (BucketPhase::Tiered(TieredPhase::Active), 3);
     let object = test.upload(None, 25, Some(24));
-    test.run_for(2 * DELAY).await;
+    test.run_for(3 * DELAY).await;
     assert!(test.is_stored(&object));
 }
 

@@ -16,8 +16,11 @@ use std::time::Duration;
 
 /// With these settings, the bucket manager lists the whole prefix every second, and deletes what a second ago
 /// was unneeded.
-const FAST_DELETIONS: [(&str, &str); 2] =
-    [("remote.log.delete.delay.ms", "1000"), ("remote.log.full.listing.interval.ms", "1000")];
+const FAST_DELETIONS: [(&str, &str); 3] = [
+    ("remote.log.backup.history.ms", "0"),
+    ("remote.log.delete.delay.ms", "1000"),
+    ("remote.log.full.listing.interval.ms", "1000"),
+];
 const NO_KEPT_TOPICS: [(&str, &str); 1] = [("remote.log.deleted.topic.retention.ms", "0")];
 /// The pause between two listings of a store.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
