@@ -6,9 +6,10 @@ use std::process::ExitCode;
 
 use anyhow::{Context as _, Result, ensure};
 use clap::{Args, Subcommand};
-use odradek_admin::position::now_ms;
-use odradek_assembly::backups::{BackupError, Backups, RestoreChoice};
+use odradek_admin::position::{self, now_ms};
+use odradek_assembly::backups::{BackupError, Backups, RestoreChoice, SnapshotFilter};
 use odradek_assembly::open_backups;
+use odradek_client::Position;
 use odradek_model::ClusterId;
 use parking_lot::Mutex;
 
@@ -21,6 +22,9 @@ use report::{Description, Snapshot, Verification};
 /// Exit code for a backup that is damaged or too old. Code 1 only says that the backup could not be checked.
 const BAD_BACKUP: u8 = 3;
 
+/// The snapshots of eight hours, with the default interval.
+const DEFAULT_LISTED_SNAPSHOTS: usize = 100;
+
 const EXAMPLES: &str = "\
 Examples:
   odradek backup list s3://backups/kafka
@@ -28,6 +32,13 @@ Examples:
   odradek backup verify s3://backups/kafka --max-age 1h
 
 Credentials come from the environment. They only have to allow reading and listing.";
+
+const LIST_EXAMPLES: &str = "\
+Examples:
+  odradek backup list s3://backups/kafka --since 2h
+  odradek backup list s3://backups/kafka --all --output json
+
+A recovery point from this list selects exactly its moment if you pass it to --at.";
 
 const VERIFY_EXAMPLES: &str = "\
 Example:
@@ -53,17 +64,29 @@ pub(crate) struct Arguments {
 
 #[derive(Debug, Subcommand)]
 enum Command {
-    /// List the newest 100 snapshots of each cluster, with their recovery points.
-    #[command(alias = "ls", after_help = "Example:\n  odradek backup list s3://backups/kafka --output json")]
-    List(Source),
+    /// List the snapshots of each cluster with their recovery points, newest first.
+    #[command(alias = "ls", after_help = LIST_EXAMPLES)]
+    List {
+        #[command(flatten)]
+        source: Source,
+        #[command(flatten)]
+        range: ListedRange,
+    },
     /// Show the topics of a snapshot. The JSON output includes the offsets of each partition.
     #[command(after_help = "Example:\n  odradek backup describe s3://backups/kafka --output json")]
-    Describe(Source),
+    Describe {
+        #[command(flatten)]
+        source: Source,
+        #[command(flatten)]
+        moment: Moment,
+    },
     /// Read and check everything that a restore would need.
     #[command(after_help = VERIFY_EXAMPLES)]
     Verify {
         #[command(flatten)]
         source: Source,
+        #[command(flatten)]
+        moment: Moment,
         /// Also fail if the recovery point is unknown, or older than this when the command starts.
         #[arg(long, value_name = "DURATION", value_parser = crate::duration::parse_ms)]
         max_age: Option<i64>,
@@ -77,19 +100,66 @@ struct Source {
     /// Id of the cluster, if the bucket contains several.
     #[arg(long, value_name = "ID", allow_hyphen_values = true, value_parser = ClusterId::new)]
     cluster_id: Option<ClusterId>,
-    /// Number of the snapshot; `describe` and `verify` take the newest by default.
+    /// Number of the snapshot; `describe` and `verify` take the newest with a consistent cut by default.
     #[arg(long, value_name = "NUMBER")]
     snapshot: Option<u64>,
 }
 
+#[derive(Debug, Args)]
+struct Moment {
+    /// Take the last moment up to this time, such as 2026-08-01T12:00:00Z, or 2h for two hours ago.
+    #[arg(long, value_name = "TIME", conflicts_with_all = ["snapshot", "newest"], value_parser = parse_moment)]
+    at: Option<i64>,
+    /// Take the newest uploaded data instead of the last consistent cut.
+    #[arg(long)]
+    newest: bool,
+}
+
+#[derive(Debug, Args)]
+struct ListedRange {
+    /// Omit the snapshots that were created before this time, such as 2026-08-01T12:00:00Z, or 2h for two hours ago.
+    #[arg(long, value_name = "TIME", value_parser = parse_moment)]
+    since: Option<i64>,
+    /// Omit the snapshots that were created after this time.
+    #[arg(long, value_name = "TIME", value_parser = parse_end)]
+    until: Option<i64>,
+    /// List all matching snapshots, and not only the newest 100 of each cluster.
+    #[arg(long)]
+    all: bool,
+}
+
+/// Accepts the positions that are times, and returns milliseconds since the Unix epoch.
+pub(crate) fn parse_moment(text: &str) -> Result<i64, &'static str> {
+    match position::parse(text) {
+        Ok(Position::Time(time_ms)) => Ok(time_ms),
+        _ => Err("expected a time such as 2026-08-01T12:00:00Z or @1785585600000, or a duration such as 15m"),
+    }
+}
+
+/// The list omits the milliseconds of a snapshot's creation, so the end of a range includes its whole second.
+fn parse_end(text: &str) -> Result<i64, &'static str> {
+    parse_moment(text).map(|time_ms| time_ms - time_ms.rem_euclid(1000) + 999)
+}
+
+impl Source {
+    fn choice(&self, moment: &Moment) -> RestoreChoice {
+        RestoreChoice {
+            cluster_id: self.cluster_id.clone(),
+            snapshot: self.snapshot,
+            at_ms: moment.at,
+            takes_newest: moment.newest,
+            accepts_loss: false,
+        }
+    }
+}
+
 pub(crate) async fn run(arguments: Arguments) -> Result<ExitCode> {
-    let (Command::List(source) | Command::Describe(source) | Command::Verify { source, .. }) = &arguments.command;
+    let (Command::List { source, .. } | Command::Describe { source, .. } | Command::Verify { source, .. }) =
+        &arguments.command;
     let store = source.store.config();
     store.validate().map_err(|error| UsageError(error.to_string()))?;
     let backups = open_backups(&store)?;
-    let choice =
-        RestoreChoice { cluster_id: source.cluster_id.clone(), snapshot: source.snapshot, ..RestoreChoice::default() };
-    match Box::pin(execute(&backups, choice, &arguments)).await.with_context(|| store.url.to_string()) {
+    match Box::pin(execute(&backups, &arguments)).await.with_context(|| store.url.to_string()) {
         Err(error) if matches!(error.downcast_ref(), Some(BackupError::Unreadable(_))) => {
             output::note(&format!("odradek: {}", next_steps::message(&error)));
             Ok(ExitCode::from(BAD_BACKUP))
@@ -98,16 +168,16 @@ pub(crate) async fn run(arguments: Arguments) -> Result<ExitCode> {
     }
 }
 
-async fn execute(backups: &Backups, choice: RestoreChoice, arguments: &Arguments) -> Result<ExitCode> {
+async fn execute(backups: &Backups, arguments: &Arguments) -> Result<ExitCode> {
     let output = arguments.output;
-    match arguments.command {
-        Command::List(_) => output::print_result(output, &list(backups, choice).await?, |all| Snapshot::table(all))?,
-        Command::Describe(_) => {
-            let (cluster, snapshot, topics) = backups.describe(&choice).await?;
+    match &arguments.command {
+        Command::List { source, range } => list(backups, source, range, output).await?,
+        Command::Describe { source, moment } => {
+            let (cluster, snapshot, topics) = backups.describe(&source.choice(moment)).await?;
             output::print_result(output, &Description::new(&cluster, snapshot, topics), Description::text)?;
         }
-        Command::Verify { max_age, .. } => {
-            let verification = verify(backups, choice, max_age).await?;
+        Command::Verify { source, moment, max_age } => {
+            let verification = verify(backups, source.choice(moment), *max_age).await?;
             let printed = output::print_result(output, &verification, Verification::text);
             // A closed output counts as a success, which must not hide the verdict.
             if !verification.has_passed() {
@@ -119,22 +189,30 @@ async fn execute(backups: &Backups, choice: RestoreChoice, arguments: &Arguments
     Ok(ExitCode::SUCCESS)
 }
 
-async fn list(backups: &Backups, choice: RestoreChoice) -> Result<Vec<Snapshot>> {
-    let clusters = match choice.cluster_id {
-        Some(cluster) => vec![cluster],
+async fn list(backups: &Backups, source: &Source, range: &ListedRange, output: Output) -> Result<()> {
+    let clusters = match &source.cluster_id {
+        Some(cluster) => vec![cluster.clone()],
         None => backups.clusters().await?,
     };
-    let mut all = Vec::new();
+    let max_count = (!range.all).then_some(DEFAULT_LISTED_SNAPSHOTS);
+    let filter = SnapshotFilter { number: source.snapshot, since_ms: range.since, until_ms: range.until, max_count };
+    let (mut all, mut incomplete) = (Vec::new(), Vec::new());
     for cluster in &clusters {
-        let mut snapshots = backups.snapshots(cluster).await?;
-        snapshots.retain(|snapshot| choice.snapshot.is_none_or(|number| snapshot.number == number));
-        all.extend(snapshots.into_iter().map(|snapshot| Snapshot::new(cluster, snapshot)));
+        let listed = backups.snapshots(cluster, &filter).await?;
+        incomplete.extend(listed.has_more.then_some(cluster));
+        all.extend(listed.snapshots.into_iter().map(|snapshot| Snapshot::new(cluster, snapshot)));
     }
     ensure!(
         !all.is_empty(),
         "found no snapshot; check the options, and that the URL is the one to which the cluster uploads"
     );
-    Ok(all)
+    output::print_result(output, &all, |all| Snapshot::table(all))?;
+    for cluster in incomplete {
+        output::note(&format!(
+            "Cluster {cluster} has older snapshots than these {DEFAULT_LISTED_SNAPSHOTS}; --until TIME or --all shows them."
+        ));
+    }
+    Ok(())
 }
 
 async fn verify(backups: &Backups, choice: RestoreChoice, max_age_ms: Option<i64>) -> Result<Verification> {

@@ -6,6 +6,7 @@ use std::process::ExitCode;
 use clap::Args;
 use odradek_admin::overview::{Backup, BackupHistory, BrokerState, Health, Problem, Survey};
 use odradek_admin::position::now_ms;
+use odradek_assembly::backups::format_time;
 
 use crate::connection::ClusterOptions;
 use crate::output::{self, Output, count, escaped};
@@ -86,7 +87,7 @@ pub(crate) fn backup_text(backup: Option<&Backup>) -> String {
 }
 
 fn history_text(history: BackupHistory) -> String {
-    let oldest = history.oldest_point_ms.map_or_else(|| "not known yet".to_owned(), output::time);
+    let oldest = history.oldest_point_ms.map_or_else(|| "not known yet".to_owned(), format_time);
     let cost =
         history.bytes.map_or_else(|| "an unknown size".to_owned(), |bytes| format!("about {}", output::size(bytes)));
     let (length, snapshots) = (history.length_summary(), count(history.snapshots, "snapshot"));
@@ -145,7 +146,7 @@ mod tests {
   Held back by: orders-0 has no leader
   Unprotected topics: clicks
   History: 1 d, with 288 snapshots and about 1.5 KiB of older objects
-  Oldest moment that can be restored: 1970-01-01T00:00:00Z\n";
+  Oldest moment that can be restored: 1970-01-01T00:00:00.500Z\n";
         assert!(text(&health).ends_with(expected), "{}", text(&health));
     }
 }

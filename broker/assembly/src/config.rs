@@ -64,7 +64,9 @@
 //!   store: {url: s3://records/old}       # required; the keys of tieredStorage; this store is only read
 //!   brokers: 3                           # required; the restore waits for this number of brokers
 //!   clusterId: abc                       # optional if the store holds the backup of only one cluster
-//!   snapshot: 12                         # optional; default: the newest one
+//!   snapshot: 12                         # optional; default: the newest one with a consistent cut
+//!   at: 2026-08-01T12:00:00Z             # optional, instead of snapshot and newest; the last cut up to this time
+//!   newest: false                        # optional; true takes the snapshot's newest data instead of its cut
 //!   acceptLoss: false                    # optional; true continues without missing or damaged objects
 //! memoryLimitBytes: 536870912            # optional; default: the cgroup's limit, else the machine's memory
 //! workerThreads: 2                       # optional; default: the cores this process may use
@@ -89,7 +91,7 @@ use odradek_model::{BACKUP_ENABLE, ClusterId, TIERED_STORAGE_ENABLE};
 use odradek_objects::ObjectStore;
 use odradek_peers::ClusterSecret;
 use odradek_quorum::ControllerLease;
-use odradek_tiering_tasks::backups::RestoreChoice;
+use odradek_tiering_tasks::backups::{RestoreChoice, parse_time};
 use serde::Deserialize;
 
 pub use listener::{ListenerConfig, SaslConfig, TlsConfig, TokenConfig, TokenKeySource};
@@ -306,6 +308,9 @@ struct FileRestoreFrom {
     brokers: usize,
     cluster_id: Option<String>,
     snapshot: Option<u64>,
+    at: Option<String>,
+    #[serde(default)]
+    newest: bool,
     #[serde(default)]
     accept_loss: bool,
 }
@@ -314,11 +319,20 @@ impl FileRestoreFrom {
     fn parse(self) -> Result<RestoreFrom, ConfigError> {
         let cluster_id = self.cluster_id.as_deref().map(ClusterId::new).transpose();
         let cluster_id = cluster_id.map_err(|error| invalid("restoreFrom.clusterId", error.to_string()))?;
+        let wrong_time = |problem: &str| invalid("restoreFrom.at", problem.to_owned());
+        if self.at.is_some() && (self.snapshot.is_some() || self.newest) {
+            return Err(wrong_time("cannot be combined with snapshot or newest"));
+        }
+        // A duration is not accepted, since it would mean another time after each restart.
+        let parse = |text| {
+            parse_time(text).ok_or_else(|| wrong_time("expected a time with a zone, as in 2026-08-01T12:00:00Z"))
+        };
         let choice = RestoreChoice {
             cluster_id,
             snapshot: self.snapshot,
+            at_ms: self.at.as_deref().map(parse).transpose()?,
+            takes_newest: self.newest,
             accepts_loss: self.accept_loss,
-            ..RestoreChoice::default()
         };
         Ok(RestoreFrom { store: TieredStorage::Configured(self.store), choice, brokers: self.brokers })
     }
@@ -617,6 +631,9 @@ config:
             ..RestoreChoice::default()
         };
         assert_eq!((restore.brokers, restore.choice), (3, choice));
+        assert!(parse("brokers: 1, newest: true").choice.takes_newest);
+        let at_ms = |time: &str| parse(&format!("brokers: 1, at: '{time}'")).choice.at_ms;
+        assert_eq!(["1970-01-01T00:00:01.500Z", "1970-01-01T01:00:01+01:00"].map(at_ms), [Some(1500), Some(1000)]);
     }
 
     #[test]
@@ -627,6 +644,8 @@ config:
             (with_restore("brokers: 1").replace("old'", "old', endpoint: minio"), "restoreFrom.store: the endpoint"),
             (with_restore("brokers: 0"), "restoreFrom.brokers"),
             (with_restore("brokers: 1, clusterId: a/b"), "restoreFrom.clusterId"),
+            (with_restore("brokers: 1, at: 15m"), "restoreFrom.at: expected a time"),
+            (with_restore("brokers: 1, at: '2026-08-01T12:00:00Z', snapshot: 1"), "restoreFrom.at: cannot be combined"),
             (format!("{GOOD}  {TIERED_STORAGE_ENABLE}: true"), "add tieredStorage"),
             (
                 format!("{GOOD}  {TIERED_STORAGE_ENABLE}: false\ntieredStorage: {{url: 's3://a'}}"),

@@ -23,6 +23,7 @@ use odradek_tiering::bucket_manager::max_snapshot_bytes;
 
 use self::parallel::in_parallel;
 use self::snapshots::{Snapshot, SnapshotReader};
+pub use self::snapshots::{format_time, parse_time};
 use self::walk::{PartitionChain, Walk, WalkOutcome};
 use crate::bucket::{Bucket, RemoteError};
 
@@ -51,6 +52,35 @@ pub struct RestoreChoice {
     pub takes_newest: bool,
     /// Whether a restore continues without the records of missing and damaged objects.
     pub accepts_loss: bool,
+}
+
+impl RestoreChoice {
+    /// Whether a person has specified a snapshot or a time, instead of taking the latest state.
+    pub(crate) fn names_moment(&self) -> bool {
+        self.snapshot.is_some() || self.at_ms.is_some()
+    }
+}
+
+/// Selects the snapshots of a listing. The default selects all.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct SnapshotFilter {
+    /// The number of the snapshot.
+    pub number: Option<u64>,
+    /// The earliest time of creation.
+    pub since_ms: Option<Timestamp>,
+    /// The latest time of creation.
+    pub until_ms: Option<Timestamp>,
+    /// The listing ends after this number of snapshots.
+    pub max_count: Option<usize>,
+}
+
+/// The snapshots that match a [`SnapshotFilter`].
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct SnapshotList {
+    /// The snapshots, newest first. A snapshot with an unreadable header is included if it may be within the range of time.
+    pub snapshots: Vec<SnapshotInfo>,
+    /// Whether older snapshots match too, but exceed the filter's count.
+    pub has_more: bool,
 }
 
 /// The backup from which a new cluster is restored.
@@ -125,6 +155,19 @@ pub struct SnapshotInfo {
     pub has_conflict: bool,
     /// Why the snapshot cannot be restored, as far as its key and its header show.
     pub problem: Option<String>,
+    /// How a chosen snapshot falls short of what a person may expect, in sentences without a period. Empty in a listing.
+    pub warnings: Vec<String>,
+}
+
+impl SnapshotInfo {
+    /// The moment of the snapshot's cut, if it has one.
+    pub fn cut_ms(&self) -> Option<Timestamp> {
+        self.recovery_point_ms.filter(|_| self.kind == SnapshotKind::WithCut)
+    }
+
+    fn has_readable_header(&self) -> bool {
+        self.problem.is_none() || self.created_ms != 0
+    }
 }
 
 /// What a backup contains of one topic.
@@ -249,12 +292,12 @@ impl Backups {
         Ok(clusters.into_iter().flatten().collect())
     }
 
-    /// The newest 100 snapshots of a cluster, newest first. Only their headers are read.
+    /// The snapshots of a cluster that match the filter. Only their headers are read.
     ///
     /// # Errors
     /// Fails if the store is unavailable.
-    pub async fn snapshots(&self, cluster: &ClusterId) -> Result<Vec<SnapshotInfo>, BackupError> {
-        self.reader(cluster).describe_newest(MAX_DESCRIBED_SNAPSHOTS).await
+    pub async fn snapshots(&self, cluster: &ClusterId, filter: &SnapshotFilter) -> Result<SnapshotList, BackupError> {
+        Ok(self.reader(cluster).describe_matching(filter).await?)
     }
 
     /// The cluster, the snapshot and the topics that a restore would bring back. No object with records is read.
@@ -323,7 +366,7 @@ impl Backups {
             return Ok(None);
         }
         let (reader, number) = (self.reader(&backup.cluster), backup.snapshot.info.number);
-        if choice.snapshot.is_none() && choice.at_ms.is_none() {
+        if !choice.names_moment() {
             let newest = reader.choose(choice).await?;
             if newest.info.number > number {
                 let is_outdated = Box::pin(outcome.has_missed_unneeded_object(&reader.bucket, &newest.image)).await?;

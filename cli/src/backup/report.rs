@@ -3,7 +3,7 @@
 use std::fmt::Write as _;
 use std::ops::Range;
 
-use odradek_assembly::backups::{Loss, SnapshotInfo, TopicBackup, Verified};
+use odradek_assembly::backups::{Loss, SnapshotInfo, TopicBackup, Verified, format_time};
 use odradek_model::{ClusterId, Offset, Timestamp};
 use serde::Serialize;
 
@@ -39,15 +39,20 @@ impl Snapshot {
                 row.cluster_id.clone(),
                 row.number.to_string(),
                 or_dash(row.created_ms.map(time)),
-                row.recovery_point_ms.map_or_else(|| "unknown".to_owned(), time),
+                // With its milliseconds, the time selects exactly this cut, however short the interval is.
+                row.recovery_point_ms.map_or_else(|| "unknown".to_owned(), format_time),
                 or_dash(row.problem.as_deref().or(row.bucket_conflict.then_some("taken during a bucket conflict"))),
             ]
         });
         output::table(["CLUSTER", "SNAPSHOT", "CREATED", "RECOVERY-POINT", "PROBLEM"], rows)
     }
 
-    fn heading(&self) -> String {
-        Self::table(std::slice::from_ref(self)) + "\n"
+    fn heading(&self, warnings: &[String]) -> String {
+        let mut text = Self::table(std::slice::from_ref(self));
+        for warning in warnings {
+            let _ = writeln!(text, "\nWarning: {warning}.");
+        }
+        text + "\n"
     }
 }
 
@@ -55,6 +60,8 @@ impl Snapshot {
 #[derive(Debug, Serialize)]
 pub(super) struct Description {
     snapshot: Snapshot,
+    /// How the snapshot falls short of the requested moment.
+    warnings: Vec<String>,
     topics: Vec<Topic>,
 }
 
@@ -70,7 +77,8 @@ struct Topic {
 impl Description {
     pub(super) fn new(cluster: &ClusterId, snapshot: SnapshotInfo, topics: Vec<TopicBackup>) -> Self {
         let topic = |one: TopicBackup| Topic { name: one.name, kind: one.kind, bytes: one.bytes, offsets: one.offsets };
-        Self { snapshot: Snapshot::new(cluster, snapshot), topics: topics.into_iter().map(topic).collect() }
+        let warnings = snapshot.warnings.clone();
+        Self { snapshot: Snapshot::new(cluster, snapshot), warnings, topics: topics.into_iter().map(topic).collect() }
     }
 
     pub(super) fn text(&self) -> String {
@@ -80,7 +88,7 @@ impl Description {
             let partitions = topic.offsets.len().to_string();
             [topic.name.clone(), topic.kind.to_owned(), partitions, offsets.to_string(), size(topic.bytes as i64)]
         });
-        self.snapshot.heading() + &output::table(["TOPIC", "KIND", "PARTITIONS", "OFFSETS", "SIZE"], rows)
+        self.snapshot.heading(&self.warnings) + &output::table(["TOPIC", "KIND", "PARTITIONS", "OFFSETS", "SIZE"], rows)
     }
 }
 
@@ -89,6 +97,8 @@ impl Description {
 #[serde(rename_all = "camelCase")]
 pub(super) struct Verification {
     snapshot: Snapshot,
+    /// How the snapshot falls short of the requested moment.
+    warnings: Vec<String>,
     objects: u64,
     bytes: u64,
     /// Number of objects that an administrator had already given up. They are no new loss.
@@ -124,6 +134,7 @@ impl Verification {
         let cluster = &verified.cluster;
         let unprotected = verified.topics.into_iter().filter(|topic| topic.kind == "unprotected");
         Self {
+            warnings: verified.snapshot.warnings.clone(),
             snapshot: Snapshot::new(cluster, verified.snapshot),
             objects: verified.objects,
             bytes: verified.bytes,
@@ -140,7 +151,7 @@ impl Verification {
     }
 
     pub(super) fn text(&self) -> String {
-        let mut text = self.snapshot.heading();
+        let mut text = self.snapshot.heading(&self.warnings);
         let _ = write!(
             text,
             "Checked the snapshot and {} with {}: ",
@@ -195,6 +206,7 @@ mod tests {
             kind: odradek_assembly::backups::SnapshotKind::WithCut,
             has_conflict: false,
             problem: None,
+            warnings: vec!["the cut is old".to_owned()],
         };
         let loss = Loss { topic: "orders".to_owned(), partition: 3, offsets: 10..20, reason: "missing".to_owned() };
         let losses = vec![loss; usize::from(loss_count > 0)];
@@ -225,7 +237,14 @@ mod tests {
         let damaged = verification(None, None, 3);
         let text = damaged.text();
         assert!(!damaged.has_passed() && !text.contains("can be restored"), "{text}");
-        for part in ["lose 3 ranges", "orders", "and 2 more", "given up 1 object", "not protected: clicks\n"] {
+        for part in [
+            "Warning: the cut is old.\n",
+            "lose 3 ranges",
+            "orders",
+            "and 2 more",
+            "given up 1 object",
+            "not protected: clicks\n",
+        ] {
             assert!(text.contains(part), "{part}: {text}");
         }
     }

@@ -4,6 +4,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail};
+use odradek_assembly::backups::format_time;
 use odradek_assembly::config::{RestoreFrom, TieredStorage};
 use odradek_assembly::signals::StopSignals;
 use odradek_assembly::{BoundSockets, RestoreView, open_backups};
@@ -13,7 +14,7 @@ use super::cluster::Cluster;
 use super::files;
 use super::plan::{Plan, has_data};
 use super::tiered_storage::record_backup;
-use crate::output::{count, escaped, time};
+use crate::output::{count, escaped};
 use crate::progress::Progress;
 
 /// How often the progress is read from the brokers' memory.
@@ -33,8 +34,14 @@ pub(super) async fn check_source(source: Option<RestoreFrom>, folder: &Path) -> 
     };
     let option = || format!("--restore-from {}", store.url);
     let backups = open_backups(&store).with_context(option)?;
-    let (cluster, _, topics) = Box::pin(backups.describe(&choice)).await.with_context(option)?;
+    let (cluster, snapshot, topics) = Box::pin(backups.describe(&choice)).await.with_context(option)?;
     files::print(&format!("restoring {} of cluster {cluster} from {}", count(topics.len(), "topic"), store.url));
+    if let Some(cut_ms) = snapshot.cut_ms() {
+        files::print(&format!("the chosen moment is {}, in snapshot {}", format_time(cut_ms), snapshot.number));
+    }
+    for warning in &snapshot.warnings {
+        files::print(&format!("warning: {warning}"));
+    }
     let unprotected = topics.iter().filter(|topic| topic.kind == "unprotected").count();
     if unprotected > 0 {
         files::print(&format!(
@@ -152,7 +159,7 @@ impl BlockedTimer {
 
 fn print_outcome(restore: &RestoreView) {
     let (snapshot, cluster) = (restore.snapshot, &restore.source_cluster_id);
-    let point = restore.recovery_point_ms.map_or_else(|| "unknown".to_owned(), time);
+    let point = restore.recovery_point_ms.map_or_else(|| "unknown".to_owned(), format_time);
     files::print(&format!("restored snapshot {snapshot} of cluster {cluster}; its recovery point is {point}"));
     for setting in &restore.overriding_settings {
         files::print(&format!(

@@ -7,6 +7,7 @@ use odradek_assembly::config::{RestoreFrom, StoreConfig, StoreUrl, TieredStorage
 use odradek_model::ClusterId;
 use odradek_objects::AddressingStyle;
 
+use crate::backup::parse_moment;
 use crate::output::UsageError;
 
 #[derive(Debug, Args)]
@@ -27,9 +28,17 @@ pub(super) struct RestoreOptions {
     /// Id of the cluster to restore, if the bucket contains several.
     #[arg(long, value_name = "ID", requires = "restore_from", allow_hyphen_values = true, value_parser = ClusterId::new)]
     restore_cluster_id: Option<ClusterId>,
-    /// Number of the snapshot to restore, from `odradek backup list`; by default the newest.
+    /// Number of the snapshot to restore, from `odradek backup list`; by default the newest with a consistent cut.
     #[arg(long, value_name = "NUMBER", requires = "restore_from")]
     restore_snapshot: Option<u64>,
+    /// Restore the last moment up to this time, such as 2026-08-01T12:00:00Z, or 2h for two hours ago. Retention is then
+    /// paused.
+    #[arg(long, value_name = "TIME", requires = "restore_from", conflicts_with_all = ["restore_snapshot", "newest"],
+        value_parser = parse_moment)]
+    at: Option<i64>,
+    /// Restore the newest uploaded data instead of the last consistent cut. Transactions may then be incomplete.
+    #[arg(long, requires = "restore_from")]
+    newest: bool,
     /// Restore without the records of missing or damaged objects.
     #[arg(long, requires = "restore_from")]
     accept_loss: bool,
@@ -54,8 +63,9 @@ impl RestoreOptions {
         let choice = RestoreChoice {
             cluster_id: self.restore_cluster_id.clone(),
             snapshot: self.restore_snapshot,
+            at_ms: self.at,
+            takes_newest: self.newest,
             accepts_loss: self.accept_loss,
-            ..RestoreChoice::default()
         };
         Ok(Some(RestoreFrom { store: TieredStorage::Configured(store), choice, brokers }))
     }

@@ -106,6 +106,51 @@ fn a_backup_is_shown_verified_and_restored_only_once() {
 }
 
 #[test]
+fn a_moment_from_the_list_is_described_verified_and_restored() {
+    let (dev, bucket) = start_with_backup();
+    let listed = String::from_utf8(run(&["backup", "list", &bucket.url]).stdout).unwrap();
+    let newest: Vec<_> = listed.lines().nth(1).unwrap().split_whitespace().collect();
+    let (created, at) = (newest[2], format!("--at={}", newest[3]));
+    dev.ok_with(&["produce", "invoices"], b"c\n");
+    wait_for_backup(&dev);
+    assert_eq!(dev.stop(), Some(0));
+
+    let snapshot = bucket.backup(&["list", "--snapshot", newest[1]], 0)[0].clone();
+    let range = bucket.backup(&["list", "--since", created, "--until", created], 0);
+    assert!(range.as_array().unwrap().contains(&snapshot), "{range}");
+    for command in ["describe", "verify"] {
+        let chosen = bucket.backup(&[command, &at], 0);
+        assert_eq!(chosen["snapshot"]["recoveryPointMs"], snapshot["recoveryPointMs"]);
+        assert_eq!(chosen["warnings"], json!([]));
+        assert_has(&bucket.backup(&[command, "--newest"], 0)["warnings"].to_string(), "not a consistent cut");
+        bucket.backup(&[command, &at, "--newest"], 2);
+    }
+    assert_has(&start_error(&["--restore-from", &bucket.url, "--at=1d"]), "its oldest moment is 20");
+
+    let dev = start(&["--restore-from", &bucket.url, &at]);
+    assert_has(&log_of(&dev), &format!("its recovery point is {}", newest[3]));
+    assert_eq!(dev.ok(&["consume", "invoices", "--exit-at-end"]), "a\nb\n");
+    let dev = start(&["--restore-from", &bucket.url, "--newest"]);
+    assert_has(&log_of(&dev), "not a consistent cut");
+    assert_eq!(dev.ok(&["consume", "invoices", "--exit-at-end"]), "a\nb\nc\n");
+}
+
+#[test]
+fn a_list_says_that_there_are_older_snapshots() {
+    let folder = tempfile::tempdir().unwrap();
+    let (url, snapshots) = (format!("file://{}", folder.path().display()), folder.path().join("old/snapshots"));
+    fs::create_dir_all(&snapshots).unwrap();
+    for number in 1..=101 {
+        fs::write(snapshots.join(format!("{number:020}-{number:016x}")), "damaged").unwrap();
+    }
+    for (option, count, has_note) in [("--since=1h", 100, true), ("--all", 101, false), ("--snapshot=1", 1, false)] {
+        let output = run(&["backup", "list", &url, option, "--output=json"]);
+        assert_eq!(serde_json::from_slice::<Vec<Value>>(&output.stdout).unwrap().len(), count, "{option}");
+        assert_eq!(String::from_utf8_lossy(&output.stderr).contains("has older snapshots"), has_note, "{option}");
+    }
+}
+
+#[test]
 fn a_restore_keeps_the_default_retention_of_the_old_brokers() {
     let folder = tempfile::tempdir().unwrap();
     let url = format!("file://{}", folder.path().display());

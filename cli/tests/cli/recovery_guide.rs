@@ -12,6 +12,7 @@ use crate::terminal::{PROGRAMS, Terminal};
 const PAGE: &str = "docs/guides/recovery.md";
 const LAPTOP: &str = "Try it on a laptop";
 const VERIFY: &str = "Verify a backup";
+const PAST_MOMENT: &str = "Restore a moment in the past";
 const DRILL: &str = "A monthly drill";
 const DELETED_TOPIC: &str = "Restore a deleted topic";
 
@@ -67,6 +68,20 @@ fn a_backup_is_verified_rehearsed_and_restored() -> Result<()> {
 }
 
 #[test]
+fn a_cluster_returns_to_the_moment_before_a_trim() -> Result<()> {
+    let mut terminal = back_up()?;
+    let time = format!("@{}", now_ms());
+    terminal.run("odradek topic trim orders --before end --yes")?;
+    let [mut describe, restore] = section(PAST_MOMENT)?;
+    describe.commands = describe.commands.replace("TIME", &time);
+    assert_has(&run_step(&mut terminal, &describe)?, "orders");
+    let restore = restore.commands.replace("TIME", &time).replace("s3://backups/kafka", r#""file://$PWD/bucket""#);
+    terminal.serve(restore.trim())?;
+    assert_eq!(terminal.run("odradek consume orders --exit-at-end")?, "first\nsecond\n");
+    Ok(())
+}
+
+#[test]
 fn a_deleted_topic_is_restored_and_purged() -> Result<()> {
     let mut terminal = back_up()?;
     terminal.run("odradek topic delete orders --yes")?;
@@ -91,7 +106,7 @@ fn all_other_commands_need_kubernetes() -> Result<()> {
     section::<1>("Save the Secrets")?;
     section::<2>("Restore a cluster")?;
     for step in read_steps(PAGE)? {
-        let is_tested = [LAPTOP, VERIFY, DRILL, DELETED_TOPIC].contains(&step.heading.as_str());
+        let is_tested = [LAPTOP, VERIFY, PAST_MOMENT, DRILL, DELETED_TOPIC].contains(&step.heading.as_str());
         assert!(is_tested || step.commands.starts_with("kubectl "), "no test runs {step:?}");
     }
     Ok(())

@@ -2,7 +2,8 @@
 //! Lists, chooses and reads the snapshots of one cluster.
 //!
 //! An older snapshot loses more records, so it is chosen automatically only if the newer ones have no cut. If the newest one is
-//! unusable, the error names the best alternative, and a person decides.
+//! unusable, the error names the best alternative, and a person decides. The same holds for an unusable snapshot that may contain a
+//! later moment than the chosen one.
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fmt::Display;
 use std::sync::Arc;
@@ -17,13 +18,15 @@ use odradek_tiering::bucket_manager::{
 use odradek_tiering::keys::{ParsedKey, SNAPSHOT_PREFIX, parse_key, snapshot_key};
 
 use super::parallel::{MAX_PARALLEL, in_parallel};
-use super::{BackupError, RestoreChoice, SnapshotInfo};
+use super::{BackupError, RestoreChoice, SnapshotFilter, SnapshotInfo, SnapshotList};
 use crate::bucket::{Bucket, RemoteError};
 
 /// A listing keeps this number of snapshots, which take 32 MB. That is a history of nine years with the default interval.
 const MAX_LISTED_SNAPSHOTS: usize = 1_000_000;
 /// The search for an alternative to an unusable snapshot goes back this far, which covers a bucket conflict of three days.
 const MAX_ALTERNATIVES: usize = 1000;
+/// A moment that is this much older than the wanted one gets a warning. With the default interval, two cuts are then missing.
+const MAX_GAP_MS: i64 = 15 * 60_000;
 
 /// A snapshot in a listing.
 #[derive(Clone, Copy)]
@@ -116,46 +119,87 @@ impl SnapshotReader {
         Ok(described.into_iter().flatten().collect())
     }
 
-    /// Reads the snapshot that the choice selects.
+    /// Reads the headers of the snapshots that match the filter. A bisection finds the newest of them, so a long history costs
+    /// few further requests.
+    pub(super) async fn describe_matching(&self, filter: &SnapshotFilter) -> Result<SnapshotList, RemoteError> {
+        let listed = Vec::from(self.list(filter.number).await?);
+        let is_too_new = |info: &SnapshotInfo| filter.until_ms.is_some_and(|until_ms| info.created_ms > until_ms);
+        let (mut first, mut end) = (0, if filter.until_ms.is_some() { listed.len() } else { 0 });
+        while first < end {
+            let middle = first.midpoint(end);
+            // A snapshot without a readable time only makes the reads begin earlier than necessary.
+            if self.describe(listed[middle]).await?.is_some_and(|info| is_too_new(&info)) {
+                first = middle + 1;
+            } else {
+                end = middle;
+            }
+        }
+        let mut found = SnapshotList::default();
+        for chunk in listed[first..].chunks(MAX_PARALLEL) {
+            let described = in_parallel(chunk.len(), |index| self.describe(chunk[index])).await?;
+            for info in described.into_iter().flatten().filter(|info| !is_too_new(info)) {
+                if info.has_readable_header() && filter.since_ms.is_some_and(|since_ms| info.created_ms < since_ms) {
+                    return Ok(found);
+                }
+                if filter.max_count == Some(found.snapshots.len()) {
+                    return Ok(SnapshotList { has_more: true, ..found });
+                }
+                found.snapshots.push(info);
+            }
+        }
+        Ok(found)
+    }
+
+    /// Reads the snapshot that the choice selects, and adds the warnings about that choice.
     pub(crate) async fn choose(&self, choice: &RestoreChoice) -> Result<Snapshot, BackupError> {
         let (number, at_ms) = (choice.snapshot, choice.at_ms.filter(|_| choice.snapshot.is_none()));
         let takes_newest = choice.takes_newest && at_ms.is_none();
-        let mut listed = self.list(number).await?;
-        if let Some(at_ms) = at_ms.filter(|_| !listed.is_empty()) {
-            let chosen = self.find_moment(listed.make_contiguous(), at_ms).await?;
-            return self.read_usable(chosen, false, false).await;
-        }
-        let Some(chosen) = listed.pop_front() else {
+        let listed = Vec::from(self.list(number).await?);
+        if listed.is_empty() {
             let (prefix, wanted) = (self.bucket.full_key(SNAPSHOT_PREFIX), number.map(|number| format!(" {number}")));
             return Err(BackupError::Choice(format!(
                 "{prefix} contains no snapshot{}; `odradek backup list` shows the clusters and their snapshots",
                 wanted.unwrap_or_default()
             )));
+        }
+        let mut index = match at_ms {
+            Some(at_ms) => Box::pin(self.find_moment(&listed, at_ms)).await?,
+            None => 0,
         };
-        let mut outcome = self.read_usable(chosen, number.is_some(), takes_newest).await;
-        let lacks_cut = outcome.as_ref().is_ok_and(|snapshot| snapshot.info.kind == SnapshotKind::WithoutCut);
-        if lacks_cut && number.is_none() && !takes_newest {
+        let mut outcome = self.read_usable(listed[index], number.is_some(), takes_newest).await;
+        let mut newest_ms = None;
+        if let Ok(Snapshot { info: newest, .. }) = &outcome
+            && newest.kind == SnapshotKind::WithoutCut
+            && number.is_none()
+            && !takes_newest
+        {
             // A cut from before the backups were switched off says nothing about this cluster's records.
-            let ends_search = |info: &SnapshotInfo| !info.has_conflict && info.kind != SnapshotKind::WithoutCut;
-            if let Some((index, info)) = self.find(listed.make_contiguous(), ends_search).await?
-                && info.kind == SnapshotKind::WithCut
+            let ends_search = |info: &SnapshotInfo| {
+                !info.has_readable_header() || (!info.has_conflict && info.kind != SnapshotKind::WithoutCut)
+            };
+            if let Some((found, info)) = self.find(&listed, ends_search).await?
+                && (info.kind == SnapshotKind::WithCut || !info.has_readable_header())
             {
-                let earlier = listed[index];
-                listed.drain(..=index);
-                outcome = self.read_usable(earlier, false, false).await;
+                (index, newest_ms) = (found, Some(newest.created_ms));
+                outcome = self.read_usable(listed[index], false, false).await;
             }
         }
-        if let Err(BackupError::Choice(message) | BackupError::Unreadable(message)) = &mut outcome {
-            let advice = match self.first_usable(listed).await? {
-                Some(usable) => format!("; specify snapshot {usable}, which is the newest usable one"),
-                None => "; specify one of the snapshots that `odradek backup list` shows".to_owned(),
-            };
-            message.push_str(&advice);
+        match &mut outcome {
+            Ok(Snapshot { info, .. }) => info.warnings = describe_shortcomings(info, at_ms, newest_ms),
+            Err(BackupError::Choice(message) | BackupError::Unreadable(message)) => {
+                let advice = match self.first_usable(&listed[index + 1..]).await? {
+                    Some(usable) if at_ms.is_some() => advise_moment(&usable),
+                    Some(usable) => format!("specify snapshot {}, which is the newest usable one", usable.number),
+                    None => "specify one of the snapshots that `odradek backup list` shows".to_owned(),
+                };
+                *message = format!("{message}; {advice}");
+            }
+            Err(BackupError::Store(_) | BackupError::OtherFormat(_)) => {}
         }
         outcome
     }
 
-    /// The first of these snapshots whose header is intact and fulfils the condition, with its index.
+    /// The first of these snapshots whose header fulfils the condition, with its index.
     async fn find(
         &self,
         listed: &[ListedSnapshot],
@@ -164,37 +208,58 @@ impl SnapshotReader {
         for (chunk, first) in listed.chunks(MAX_PARALLEL).zip((0..).step_by(MAX_PARALLEL)) {
             let described = in_parallel(chunk.len(), |index| self.describe(chunk[index])).await?;
             let mut described = (first..).zip(described).filter_map(|(index, info)| Some((index, info?)));
-            if let Some(found) = described.find(|(_, info)| info.problem.is_none() && is_wanted(info)) {
+            if let Some(found) = described.find(|(_, info)| is_wanted(info)) {
                 return Ok(Some(found));
             }
         }
         Ok(None)
     }
 
-    /// The newest snapshot whose cut is not after `at_ms`. The clock of a controller may have jumped, so a bisection could miss it.
-    async fn find_moment(
-        &self,
-        listed: &mut [ListedSnapshot],
-        at_ms: Timestamp,
-    ) -> Result<ListedSnapshot, BackupError> {
-        let moment = |info: &SnapshotInfo| info.recovery_point_ms.filter(|_| info.kind == SnapshotKind::WithCut);
-        if let Some((index, _)) = self.find(listed, |info| moment(info).is_some_and(|time| time <= at_ms)).await? {
-            return Ok(listed[index]);
+    /// The index of the newest snapshot whose cut is not after `at_ms`. The clock of a controller may have jumped, so a
+    /// bisection could miss it.
+    async fn find_moment(&self, listed: &[ListedSnapshot], at_ms: Timestamp) -> Result<usize, BackupError> {
+        let found = self.find(listed, |info| info.cut_ms().is_some_and(|time| time <= at_ms)).await?;
+        if let Some((index, info)) = &found
+            && info.cut_ms() == Some(at_ms)
+        {
+            return Ok(*index);
         }
-        listed.reverse();
-        Err(BackupError::Choice(match self.find(listed, |info| moment(info).is_some()).await? {
-            Some((_, oldest)) => format!(
+        // The next cut shows that no later moment qualifies. A header has no checksum of its own, so that snapshot is read too.
+        let end = found.as_ref().map_or(listed.len(), |(index, _)| *index);
+        let newer: Vec<_> = listed[..end].iter().rev().copied().collect();
+        let may_have_cut = |info: &SnapshotInfo| {
+            !info.has_readable_header() || info.recovery_point_ms.is_some() || info.kind == SnapshotKind::WithCut
+        };
+        let next = self.find(&newer, may_have_cut).await?;
+        if let Some((index, _)) = &next {
+            match self.read(newer[*index].name, newer[*index].size).await {
+                Ok(_) => {}
+                Err(error @ BackupError::Store(_)) => return Err(error),
+                Err(error) => {
+                    let advice = match &found {
+                        Some((_, earlier)) => advise_moment(earlier),
+                        None => "specify a later recovery point that `odradek backup list` shows".to_owned(),
+                    };
+                    let time = format_time(at_ms);
+                    let message = format!("{error}. That snapshot may contain the last moment up to {time}; {advice}");
+                    return Err(BackupError::Unreadable(message));
+                }
+            }
+        }
+        match (found, next) {
+            (Some((index, _)), _) => Ok(index),
+            (None, Some((_, oldest))) => Err(BackupError::Choice(format!(
                 "the history does not reach back to {}; its oldest moment is {}, in snapshot {}",
                 format_time(at_ms),
-                format_time(moment(&oldest).unwrap_or(0)),
+                format_time(oldest.recovery_point_ms.unwrap_or(0)),
                 oldest.number
-            ),
-            None => {
+            ))),
+            (None, None) => Err(BackupError::Choice(
                 "no snapshot has a recovery point, which needs a cluster with backups; specify one of the snapshots \
-                     that `odradek backup list` shows instead of a time"
-                    .to_owned()
-            }
-        }))
+                 that `odradek backup list` shows instead of a time"
+                    .to_owned(),
+            )),
+        }
     }
 
     async fn read_usable(
@@ -217,12 +282,12 @@ impl SnapshotReader {
         Ok(snapshot)
     }
 
-    async fn first_usable(&self, candidates: VecDeque<ListedSnapshot>) -> Result<Option<u64>, BackupError> {
-        for listed in candidates.into_iter().take(MAX_ALTERNATIVES) {
+    async fn first_usable(&self, candidates: &[ListedSnapshot]) -> Result<Option<SnapshotInfo>, BackupError> {
+        for &listed in candidates.iter().take(MAX_ALTERNATIVES) {
             // The header rules most candidates out, and is much cheaper to read.
             if self.describe(listed).await?.is_some_and(|info| !info.has_conflict && info.problem.is_none()) {
                 match self.read_usable(listed, false, false).await {
-                    Ok(_) => return Ok(Some(listed.name.number)),
+                    Ok(snapshot) => return Ok(Some(snapshot.info)),
                     Err(error @ BackupError::Store(_)) => return Err(error),
                     Err(BackupError::Choice(_) | BackupError::Unreadable(_) | BackupError::OtherFormat(_)) => {}
                 }
@@ -250,6 +315,7 @@ impl SnapshotReader {
                 kind: SnapshotKind::default(),
                 has_conflict: false,
                 problem: Some(reason),
+                warnings: Vec::new(),
             },
         }))
     }
@@ -260,8 +326,53 @@ impl SnapshotReader {
 }
 
 /// A time in the form that `--at` accepts.
-fn format_time(time_ms: Timestamp) -> String {
+pub fn format_time(time_ms: Timestamp) -> String {
     jiff::Timestamp::from_millisecond(time_ms).map_or_else(|_| time_ms.to_string(), |time| format!("{time:.3}"))
+}
+
+/// Parses a time with its zone, such as one from [`format_time`].
+pub fn parse_time(text: &str) -> Option<Timestamp> {
+    text.parse().ok().map(jiff::Timestamp::as_millisecond)
+}
+
+/// The restore of a topic accepts only a time, so the advice includes one.
+fn advise_moment(usable: &SnapshotInfo) -> String {
+    let time = usable.cut_ms().map(|time_ms| format!(", or the time {}", format_time(time_ms)));
+    format!("to restore an earlier moment, specify snapshot {}{}", usable.number, time.unwrap_or_default())
+}
+
+/// How the chosen snapshot falls short of what a person may expect. `newest_ms` is the time of the newest snapshot, if the choice
+/// has passed over that one because it has no cut.
+fn describe_shortcomings(info: &SnapshotInfo, at_ms: Option<Timestamp>, newest_ms: Option<Timestamp>) -> Vec<String> {
+    const NEWEST: &str = "`newest` or --newest chooses that data instead, although it may be inconsistent";
+    let Some(cut_ms) = info.cut_ms() else {
+        let created = format_time(info.created_ms);
+        return vec![if info.kind == SnapshotKind::WithoutBackups {
+            format!("the cluster had no backups at {created}, so only the uploaded records of tiered topics return")
+        } else {
+            format!(
+                "the data of {created} is not a consistent cut: transactions may be incomplete, and the offsets of \
+                 groups may not match their output"
+            )
+        }];
+    };
+    let (cut, minutes_until) = (format_time(cut_ms), |time_ms: Timestamp| time_ms.saturating_sub(cut_ms) / 60_000);
+    let is_far = |time_ms: Timestamp| time_ms.saturating_sub(cut_ms) > MAX_GAP_MS;
+    Vec::from_iter(match (at_ms, newest_ms) {
+        (Some(at_ms), _) => is_far(at_ms).then(|| {
+            let minutes = minutes_until(at_ms);
+            format!("the chosen moment {cut} is {minutes} minutes before the requested time; no cut lies in between")
+        }),
+        (None, Some(newest_ms)) => Some(format!(
+            "the newest snapshots have no consistent cut, so the last one is used, from {cut}. The backup has data up \
+             to {}; {NEWEST}",
+            format_time(newest_ms)
+        )),
+        (None, None) => is_far(info.created_ms).then(|| {
+            let minutes = minutes_until(info.created_ms);
+            format!("the cut of {cut} is {minutes} minutes older than the snapshot's newest data; {NEWEST}")
+        }),
+    })
 }
 
 fn describe_ambiguity(number: u64) -> String {
@@ -273,7 +384,8 @@ fn decode_header(expected: SnapshotName, bytes: &[u8]) -> Result<SnapshotInfo, S
     if name != expected {
         return Err(format!("its header belongs to {}", snapshot_key(name)));
     }
-    Ok(SnapshotInfo { number: name.number, created_ms, recovery_point_ms, kind, has_conflict, problem: None })
+    let (number, warnings) = (name.number, Vec::new());
+    Ok(SnapshotInfo { number, created_ms, recovery_point_ms, kind, has_conflict, problem: None, warnings })
 }
 
 /// Decodes a whole snapshot. Blocks.

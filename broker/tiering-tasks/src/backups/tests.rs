@@ -2,6 +2,7 @@
 //! Tests of the choice of a backup and of the walk, and the source cluster that the tests of restores use too.
 mod cuts;
 mod fallbacks;
+mod moments;
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -222,7 +223,7 @@ async fn an_unusable_newest_snapshot_is_never_replaced_silently() {
     for number in 1..=6 {
         assert_eq!(source.choose(Some(number)).await.ok(), [1, 5].contains(&number).then_some(number));
     }
-    let listed = source.backups().snapshots(&ClusterId::new("old").unwrap()).await.unwrap();
+    let listed = source.backups().snapshots(&ClusterId::new("old").unwrap(), &SnapshotFilter::default()).await.unwrap().snapshots;
     let listed: Vec<_> = listed.iter().map(|info| (info.number, info.has_conflict || info.problem.is_some())).collect();
     assert_eq!(listed, [(5, true), (4, true), (4, true), (3, true), (2, false), (1, false)]);
 }

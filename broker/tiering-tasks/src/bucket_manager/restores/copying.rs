@@ -9,7 +9,7 @@ use odradek_metadata::{
 use odradek_model::{MANAGED_REPLICATION_FACTOR, MANAGED_TOPICS, SnapshotName, TopicId, TopicIdPartition};
 use odradek_platform::threads::on_blocking_thread;
 use odradek_tiering::PlantedBug;
-use odradek_tiering::bucket_manager::{Cut, SnapshotKind, encode_snapshot};
+use odradek_tiering::bucket_manager::{Cut, encode_snapshot};
 use odradek_tiering::keys::{SNAPSHOT_PREFIX, snapshot_key, topic_prefix};
 use tracing::{info, warn};
 
@@ -17,7 +17,7 @@ use super::space::find_shortage;
 use super::{check_no_conflict, commit, show_problem, show_progress};
 use crate::backups::snapshots::Snapshot;
 use crate::backups::walk::{PartitionChain, Target, Transfer, Walk, WalkOutcome};
-use crate::backups::{Backup, Backups};
+use crate::backups::{Backup, Backups, format_time};
 use crate::bucket::{Bucket, RemoteError};
 use crate::bucket_manager::requests::{Listing, alter_backup, execute};
 use crate::bucket_manager::snapshots::list_and_check;
@@ -70,6 +70,11 @@ pub(super) async fn copy_cluster(manager: &BucketManager) -> Result<(), ManagerE
         return Err(ManagerError::Other(describe_unaccepted_losses(&outcome, "`acceptLoss` or --accept-loss")));
     }
     let Backup { cluster, snapshot, .. } = backup;
+    let recovery_point = snapshot.info.recovery_point_ms.map(format_time);
+    info!(source = %cluster, snapshot = snapshot.info.number, recovery_point, "copied the backup; loading its metadata");
+    for warning in &snapshot.info.warnings {
+        warn!(source = %cluster, snapshot = snapshot.info.number, "{warning}");
+    }
     let origin = RestoreOrigin {
         cluster_id: cluster.to_string(),
         snapshot: snapshot.info.number,
@@ -97,7 +102,7 @@ async fn upload_plan(
     outcome: &WalkOutcome,
 ) -> Result<SnapshotName, ManagerError> {
     let parts = &manager.parts;
-    let time_ms = snapshot.info.recovery_point_ms.filter(|_| snapshot.info.kind == SnapshotKind::WithCut);
+    let time_ms = snapshot.info.cut_ms();
     let mut image = Arc::unwrap_or_clone(snapshot.image);
     let mut changes: Vec<Record> =
         outcome.shortened.iter().map(|(key, state)| TieredPartitionRecord::new(*key, state).into()).collect();
