@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! `odradek broker`: lists and describes the brokers of a cluster, and changes their log levels.
+//! `odradek broker`: lists and describes the brokers of a cluster, changes their log levels, and resumes retention.
 mod log_level;
 
 use std::fmt::Write as _;
@@ -8,6 +8,7 @@ use std::process::ExitCode;
 use anyhow::Context as _;
 use clap::{Args, Subcommand};
 use odradek_admin::overview::{Broker, BrokerDetails, BrokerState, Survey};
+use odradek_admin::retention;
 use odradek_admin::settings::broker_settings;
 use serde_json::json;
 
@@ -55,6 +56,13 @@ enum Command {
     },
     /// Show the log levels of running brokers, or change them without a restart.
     LogLevel(log_level::LogLevelArguments),
+    /// Let retention and compaction delete records again, after a restore has paused them.
+    #[command(after_help = "Example:\n  odradek broker resume-retention")]
+    ResumeRetention {
+        /// Do not ask for a confirmation.
+        #[arg(short, long)]
+        yes: bool,
+    },
 }
 
 pub(crate) async fn run(arguments: Arguments) -> anyhow::Result<ExitCode> {
@@ -75,6 +83,16 @@ pub(crate) async fn run(arguments: Arguments) -> anyhow::Result<ExitCode> {
             output::print_result(output, &broker_settings(&mut client, id).await?, |all| settings::table(all))?;
         }
         Command::LogLevel(arguments) => log_level::run(&mut client, arguments, output).await?,
+        Command::ResumeRetention { yes } => {
+            let was_paused = retention::is_paused(&mut client).await?;
+            if was_paused {
+                let question = "Resume retention? All records that exceed the limits of their topics are then deleted.";
+                output::confirm(question, yes)?;
+                retention::resume(&mut client).await?;
+            }
+            let text = if was_paused { "resumed retention and compaction\n" } else { "retention is not paused\n" };
+            output::print_result(output, &json!({"changed": was_paused}), |_| text.to_owned())?;
+        }
     }
     Ok(ExitCode::SUCCESS)
 }

@@ -16,8 +16,8 @@ Examples:
   odradek health
   odradek health --output json
 
-The exit code is 1 if there is a problem. A nearly full volume and directories that
-are set aside are only warnings.";
+The exit code is 1 if there is a problem. A nearly full volume, directories that
+are set aside and paused retention are only warnings.";
 
 /// Show whether all partitions are available, and otherwise what is wrong.
 #[derive(Debug, Args)]

@@ -9,8 +9,9 @@ mod commands;
 mod heap;
 
 use odradek_metadata::{
-    BrokerCapacity, BrokerState, ChangeBrokerState, ControllerCommand, ControllerSettings, DeleteTopics, Endpoint,
-    Image, PlantedBug as ControllerBug, Record, RegisterBroker, TopicReference, bootstrap, decide,
+    BrokerCapacity, BrokerSettings, BrokerState, ChangeBrokerState, ControllerCommand, ControllerSettings,
+    DeleteTopics, Endpoint, Image, PlantedBug as ControllerBug, Record, RegisterBroker, TopicReference, bootstrap,
+    decide,
 };
 use odradek_model::{BrokerId, ClusterId, DirectoryId, MANAGED_TOPICS};
 use uuid::Uuid;
@@ -38,6 +39,7 @@ fn encoded_len(records: &[Record]) -> usize {
 struct Cluster {
     image: Image,
     settings: ControllerSettings,
+    broker_settings: BrokerSettings,
     planted: Planted,
 }
 
@@ -45,7 +47,8 @@ impl Cluster {
     fn new(controller_bug: Option<ControllerBug>, bug: Option<PlantedBug>) -> Result<Self, String> {
         let cluster_id = ClusterId::new("c").expect("a valid id");
         let image = Image::from_records(bootstrap(&Image::empty(), &cluster_id), 2, 1, 0).expect("valid records");
-        let mut cluster = Self { image, settings: ControllerSettings::default(), planted: Planted { bug } };
+        let (settings, broker_settings) = Default::default();
+        let mut cluster = Self { image, settings, broker_settings, planted: Planted { bug } };
         cluster.settings.planted.bug = controller_bug;
         for broker_id in BROKERS {
             let unique = Uuid::from_u128(broker_id.0 as u128);
@@ -81,7 +84,7 @@ impl Cluster {
     /// A list that grows needs three times its length for a moment.
     fn check_delta(&self, what: &str, before: &Image) -> Result<(), String> {
         let (_, applying) = heap::peak(|| {
-            MetadataDelta::with_planted(BROKERS[0], before, &self.image, &self.settings.topic_defaults, self.planted)
+            MetadataDelta::with_planted(BROKERS[0], before, &self.image, &self.broker_settings, self.planted)
         });
         at_most(what, applying, 4 * MAX_METADATA_BYTES)
     }

@@ -9,10 +9,10 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use odradek_disk::DiskError;
-use odradek_metadata::{Image, PartitionImage, TopicImage, effective_min_isr};
+use odradek_metadata::{BrokerSettings, Image, PartitionImage, TopicImage, effective_min_isr};
 use odradek_model::{
-    BrokerId, BucketState, CleanupPolicy, LeaderEpoch, ThrottledReplicas, TopicDefaults, TopicIdPartition,
-    TopicSettings,
+    BrokerId, BucketState, CleanupPolicy, LeaderEpoch, RETENTION_PAUSED, ThrottledReplicas, TopicDefaults,
+    TopicIdPartition, TopicSettings,
 };
 use odradek_partition::{Followership, Leadership, RoleChange};
 
@@ -44,6 +44,7 @@ pub struct PartitionDelta<'a> {
     /// The topic's settings. `min.insync.replicas` is the controller's effective value for this partition, since
     /// the controller keeps eligible leader replicas by it. The throttled replicas are all or none, depending on whether
     /// the topic lists the replica on this broker.
+    /// While `log.retention.paused` is set, the limits of retention and compaction are lifted.
     pub settings: TopicSettings,
     /// Whether the partition itself has changed, and not only its topic's settings.
     pub is_changed: bool,
@@ -91,8 +92,8 @@ pub enum ReplicaAction {
 
 impl<'a> MetadataDelta<'a> {
     /// The difference between `before`, which broker `local` has applied, and `after`, a later image of the same log.
-    /// `configured` are the defaults of topic settings in the broker's configuration.
-    pub fn new(local: BrokerId, before: &'a Image, after: &'a Image, configured: &TopicDefaults) -> Self {
+    /// `configured` are the settings in the broker's configuration.
+    pub fn new(local: BrokerId, before: &'a Image, after: &'a Image, configured: &BrokerSettings) -> Self {
         Self::with_planted(local, before, after, configured, Planted::default())
     }
 
@@ -101,11 +102,11 @@ impl<'a> MetadataDelta<'a> {
         local: BrokerId,
         before: &'a Image,
         after: &'a Image,
-        configured: &TopicDefaults,
+        configured: &BrokerSettings,
         planted: Planted,
     ) -> Self {
-        let defaults = &after.topic_defaults(configured, Some(local));
-        let has_new_defaults = *defaults != before.topic_defaults(configured, Some(local));
+        let defaults = &LocalDefaults::new(local, after, configured);
+        let has_new_defaults = *defaults != LocalDefaults::new(local, before, configured);
         let mut deleted_topics = Vec::new();
         let mut changes = Vec::new();
         let mut tiered = Vec::new();
@@ -146,8 +147,8 @@ impl<'a> MetadataDelta<'a> {
 
     /// Some partitions of an image that broker `local` has applied, as if they had changed: for another attempt to open
     /// their replicas. `keys` are sorted.
-    pub fn repeat(local: BrokerId, image: &'a Image, keys: &[TopicIdPartition], configured: &TopicDefaults) -> Self {
-        let defaults = image.topic_defaults(configured, Some(local));
+    pub fn repeat(local: BrokerId, image: &'a Image, keys: &[TopicIdPartition], configured: &BrokerSettings) -> Self {
+        let defaults = LocalDefaults::new(local, image, configured);
         let mut changes = Vec::new();
         for keys in keys.chunk_by(|one, other| one.topic == other.topic) {
             let Some(topic) = image.topic_by_id(keys[0].topic) else { continue };
@@ -158,6 +159,33 @@ impl<'a> MetadataDelta<'a> {
         }
         Self { deleted_topics: Vec::new(), changes, tiered: Vec::new(), brokers_changed: false }
     }
+}
+
+/// The settings of one broker that affect all its topics.
+#[derive(PartialEq)]
+struct LocalDefaults {
+    topics: TopicDefaults,
+    is_retention_paused: bool,
+}
+
+impl LocalDefaults {
+    fn new(local: BrokerId, image: &Image, configured: &BrokerSettings) -> Self {
+        Self {
+            topics: image.topic_defaults(&configured.topic_defaults, Some(local)),
+            is_retention_paused: configured.current_number(image, local, RETENTION_PAUSED) != 0,
+        }
+    }
+}
+
+/// Lifts the limits by which retention and compaction delete records. Uploaded segments still leave the volume as before,
+/// since their records stay in the bucket.
+fn pause_retention(settings: &mut TopicSettings) {
+    settings.tiering.local_retention_ms = settings.local_retention_ms().unwrap_or(-1);
+    settings.tiering.local_retention_bytes =
+        settings.local_retention_bytes().and_then(|bytes| i64::try_from(bytes).ok()).unwrap_or(-1);
+    (settings.retention_ms, settings.retention_bytes) = (None, None);
+    // A longer `delete.retention.ms` would outlast the pause, since a pass writes the time of their removal into the tombstones.
+    settings.min_compaction_lag_ms = i64::MAX;
 }
 
 /// The settings of a topic on one broker, resolved once for all partitions.
@@ -174,7 +202,8 @@ struct LocalSettings<'a, 'b> {
 }
 
 impl<'a, 'b> LocalSettings<'a, 'b> {
-    fn new(local: BrokerId, topic: &'a Arc<TopicImage>, defaults: &'b TopicDefaults, planted: Planted) -> Self {
+    fn new(local: BrokerId, topic: &'a Arc<TopicImage>, of_broker: &'b LocalDefaults, planted: Planted) -> Self {
+        let defaults = &of_broker.topics;
         let mut settings = TopicSettings::resolve(&topic.overrides, defaults).unwrap_or_else(|error| {
             tracing::error!(topic = %topic.name, %error, "ignoring the stored topic settings that are invalid");
             TopicSettings::resolve_readable(&topic.overrides, defaults)
@@ -182,6 +211,8 @@ impl<'a, 'b> LocalSettings<'a, 'b> {
         if topic.name.is_internal() {
             // The controller rejects any other policy. This is a second guard, since retention would delete committed state.
             settings.cleanup = CleanupPolicy { delete: false, compact: true };
+        } else if of_broker.is_retention_paused {
+            pause_retention(&mut settings);
         }
         for throttled in [&mut settings.leader_throttled, &mut settings.follower_throttled] {
             if let ThrottledReplicas::These(replicas) = throttled {

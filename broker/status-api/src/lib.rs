@@ -78,6 +78,9 @@ pub struct RestoreView {
     /// The dynamic settings, as `name=value`, that override another value in the answering broker's configuration.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub overriding_settings: Vec<String>,
+    /// Whether `log.retention.paused` keeps the restored records from expiring.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_retention_paused: bool,
 }
 
 /// What one broker knows about its object store and the data in it.

@@ -4,6 +4,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail};
+use odradek_admin::retention::RESUME_COMMAND;
 use odradek_assembly::backups::format_time;
 use odradek_assembly::config::{RestoreFrom, TieredStorage};
 use odradek_assembly::signals::StopSignals;
@@ -165,6 +166,12 @@ fn print_outcome(restore: &RestoreView) {
         files::print(&format!(
             "the restored setting {} overrides your value; change it with kafka-configs.sh",
             escaped(setting)
+        ));
+    }
+    if restore.is_retention_paused {
+        files::print(&format!(
+            "retention and compaction are paused, so that the restored records do not expire; resume them with \
+             `{RESUME_COMMAND}`"
         ));
     }
     for loss in &restore.losses {

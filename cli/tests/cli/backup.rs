@@ -129,10 +129,39 @@ fn a_moment_from_the_list_is_described_verified_and_restored() {
 
     let dev = start(&["--restore-from", &bucket.url, &at]);
     assert_has(&log_of(&dev), &format!("its recovery point is {}", newest[3]));
+    assert_has(&log_of(&dev), "retention and compaction are paused");
     assert_eq!(dev.ok(&["consume", "invoices", "--exit-at-end"]), "a\nb\n");
     let dev = start(&["--restore-from", &bucket.url, "--newest"]);
     assert_has(&log_of(&dev), "not a consistent cut");
+    assert!(!log_of(&dev).contains("paused"));
     assert_eq!(dev.ok(&["consume", "invoices", "--exit-at-end"]), "a\nb\nc\n");
+}
+
+#[test]
+fn restored_records_do_not_expire_until_retention_is_resumed() {
+    let (dev, bucket) = start_with_backup();
+    dev.ok(&["topic", "create", "tiered", "--set=remote.storage.enable=true"]);
+    dev.ok_with(&["produce", "tiered"], b"a\nb\n");
+    wait_for_backup(&dev);
+    assert!(!dev.ok(&["health"]).contains("paused"));
+    assert_eq!(dev.stop(), Some(0));
+
+    // With this default, all restored records have expired.
+    let retention = ["--set=log.retention.ms=1", "--set=log.retention.check.interval.ms=20"];
+    let dev = start(&[&["--restore-from", &bucket.url, "--all-topics"], &retention[..]].concat());
+    assert_has(&log_of(&dev), "resume them with `odradek broker resume-retention`");
+    // Each of these waits spans several checks of retention.
+    wait_for_backup(&dev);
+    wait_for_backup(&dev);
+    let records = || ["invoices", "tiered"].map(|topic| dev.ok(&["consume", topic, "--exit-at-end"]));
+    assert_eq!(records(), ["a\nb\n"; 2]);
+    assert_has(&dev.ok(&["health"]), "Retention is paused");
+
+    assert_has(&dev.refusal(&["broker", "resume-retention"]), "Resume retention?");
+    assert_eq!(dev.json(&["broker", "resume-retention", "--yes"])["changed"], true);
+    wait_until("the records expire", || records() == [""; 2]);
+    assert!(!dev.ok(&["health"]).contains("paused"));
+    assert_eq!(dev.ok(&["broker", "resume-retention"]), "retention is not paused\n");
 }
 
 #[test]

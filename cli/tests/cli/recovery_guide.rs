@@ -72,13 +72,13 @@ fn a_cluster_returns_to_the_moment_before_a_trim() -> Result<()> {
     let mut terminal = back_up()?;
     let time = format!("@{}", now_ms());
     terminal.run("odradek topic trim orders --before end --yes")?;
-    let [mut describe, restore] = section(PAST_MOMENT)?;
+    let [mut describe, restore, resume] = section(PAST_MOMENT)?;
     describe.commands = describe.commands.replace("TIME", &time);
     assert_has(&run_step(&mut terminal, &describe)?, "orders");
     let restore = restore.commands.replace("TIME", &time).replace("s3://backups/kafka", r#""file://$PWD/bucket""#);
     terminal.serve(restore.trim())?;
     assert_eq!(terminal.run("odradek consume orders --exit-at-end")?, "first\nsecond\n");
-    Ok(())
+    run_step(&mut terminal, &resume).map(drop)
 }
 
 #[test]

@@ -1,19 +1,49 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Warns about changes to a topic's settings that would let the brokers delete more records.
+//! Warns about changes to a topic's settings that would let the brokers delete more records, and resumes paused retention.
 
 use odradek_client::Client;
+use odradek_model::RETENTION_PAUSED;
 
 use crate::byte_size::format_bytes;
 use crate::duration::format_duration;
 use crate::error::{Error, topic_name};
-use crate::settings::topic_settings;
+use crate::settings::{SettingSource, broker_settings, topic_settings};
 use crate::topic::TopicChange;
+
+/// The command that ends a pause of retention.
+pub const RESUME_COMMAND: &str = "odradek broker resume-retention";
 
 const TIERING: &str = "remote.storage.enable";
 const SETTINGS: [&str; 6] =
     ["cleanup.policy", "delete.retention.ms", "min.compaction.lag.ms", TIERING, "retention.bytes", "retention.ms"];
 
-/// A sentence for each such change. Changes nothing.
+/// Whether a dynamic setting pauses retention, so that [`resume`] has an effect. Needs DescribeConfigs on the cluster.
+///
+/// # Errors
+/// Fails if the settings of a broker cannot be read, or if the broker's configuration pauses retention.
+pub async fn is_paused(client: &mut Client) -> Result<bool, Error> {
+    let brokers = client.metadata(Some(&[])).await?.brokers;
+    let broker = brokers.first().ok_or_else(|| Error::Conflict("no broker is running; try again".to_owned()))?.node_id;
+    let settings = broker_settings(client, broker).await?;
+    let paused = settings.iter().find(|one| one.name == RETENTION_PAUSED && one.value.as_deref() == Some("true"));
+    match paused.map(|setting| setting.source) {
+        Some(SettingSource::File) => Err(Error::Conflict(format!(
+            "the configuration of broker {broker} sets {RETENTION_PAUSED}; remove it from the Cluster's spec.config, or \
+             from the brokers' files"
+        ))),
+        source => Ok(source.is_some()),
+    }
+}
+
+/// Lets retention and compaction delete records again. Needs AlterConfigs on the cluster.
+///
+/// # Errors
+/// Fails if the controller cannot be reached, or rejects the request.
+pub async fn resume(client: &mut Client) -> Result<(), Error> {
+    Ok(client.unset_cluster_setting(RETENTION_PAUSED).await?)
+}
+
+/// A sentence for each change that would let the brokers delete more records. Changes nothing.
 ///
 /// # Errors
 /// Fails if the change affects retention and the topic's current settings cannot be read, for example because the topic

@@ -298,7 +298,19 @@ impl Client {
     /// Fails if the brokers cannot be reached or reject the request, for example because the account may not change the
     /// cluster's settings.
     pub async fn set_cluster_setting(&mut self, name: &str, value: &str) -> Result<(), Error> {
-        let request = requests::alter_settings(ConfigResourceType::Broker, "", [(name, Some(value))]);
+        self.change_cluster_setting(name, Some(value)).await
+    }
+
+    /// Removes a dynamic setting for all brokers. Returns once the controller has stored that.
+    ///
+    /// # Errors
+    /// Fails as [`Self::set_cluster_setting`] does.
+    pub async fn unset_cluster_setting(&mut self, name: &str) -> Result<(), Error> {
+        self.change_cluster_setting(name, None).await
+    }
+
+    async fn change_cluster_setting(&mut self, name: &str, value: Option<&str>) -> Result<(), Error> {
+        let request = requests::alter_settings(ConfigResourceType::Broker, "", [(name, value)]);
         let response = self.call_controller(|_| request.clone(), |all| Some(all.responses.first()?.error_code)).await?;
         for result in response.responses {
             check(|| Subject::Cluster, result.error_code, result.error_message.as_deref())?;

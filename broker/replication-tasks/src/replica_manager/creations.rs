@@ -76,7 +76,7 @@ impl ReplicaManager {
             return false;
         }
         let absent: Vec<_> = step.iter().copied().filter(|key| self.replicas.replica(*key).is_none()).collect();
-        let delta = MetadataDelta::repeat(self.replicas.id, &image, &absent, &self.settings.topic_defaults);
+        let delta = MetadataDelta::repeat(self.replicas.id, &image, &absent, &self.settings);
         delta.apply(&mut Applier::new(self, &image, true, || {}));
         self.replication.leadership_changed();
         let mut deferred = self.deferred_creations();

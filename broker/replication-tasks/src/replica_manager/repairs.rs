@@ -76,7 +76,7 @@ impl ReplicaManager {
         if !self.replicas.folder.make_room_for_copy(&image, key, partition_epoch, || self.take_offline(key)) {
             return false;
         }
-        let delta = MetadataDelta::repeat(self.replicas.id, &image, &[key], &self.settings.topic_defaults);
+        let delta = MetadataDelta::repeat(self.replicas.id, &image, &[key], &self.settings);
         delta.apply(&mut Applier::new(self, &image, true, || {}).for_retry());
         true
     }

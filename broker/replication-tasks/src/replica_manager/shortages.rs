@@ -94,7 +94,7 @@ impl ReplicaManager {
         let image = self.replicas.image();
         for is_new in [false, true] {
             let keys: Vec<_> = postponed.iter().filter(|(_, new)| **new == is_new).map(|(key, _)| *key).collect();
-            let delta = MetadataDelta::repeat(self.replicas.id, &image, &keys, &self.settings.topic_defaults);
+            let delta = MetadataDelta::repeat(self.replicas.id, &image, &keys, &self.settings);
             delta.apply(&mut Applier::new(self, &image, is_new, || {}).for_retry());
         }
         self.replication.leadership_changed();

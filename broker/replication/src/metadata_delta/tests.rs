@@ -3,7 +3,7 @@
 
 use bytes::Bytes;
 use odradek_metadata::records::{
-    PartitionRecord, RemoveTopicRecord, TieredTopicRecord, TopicRecord, TopicSettingRecord,
+    BrokerSettingRecord, PartitionRecord, RemoveTopicRecord, TieredTopicRecord, TopicRecord, TopicSettingRecord,
 };
 use odradek_metadata::{Record, apply};
 use odradek_model::TopicId;
@@ -43,8 +43,8 @@ fn setting(topic: u8, name: &str, value: &str) -> Record {
     TopicSettingRecord { topic_id: topic_id(topic), name, value }.into()
 }
 
-fn defaults() -> TopicDefaults {
-    TopicDefaults { overrides: odradek_model::TopicOverrides::new() }
+fn defaults() -> BrokerSettings {
+    BrokerSettings::default()
 }
 
 /// A topic with two partitions, led by brokers 1 and 2.
@@ -65,6 +65,27 @@ fn a_new_topic_opens_the_replicas_of_this_broker() {
     assert!(matches!(first.role_change(), RoleChange::Leader(leadership) if leadership.in_sync.len() == 3));
     assert_eq!(first.action(LocalReplica::Offline), ReplicaAction::Keep, "only a restart tries again");
     assert!(MetadataDelta::new(LOCAL, &after, &after.clone(), &defaults()).changes.is_empty());
+}
+
+#[test]
+fn paused_retention_lifts_all_limits_that_delete_records_except_in_internal_topics() {
+    let offsets = [topic(8, odradek_model::OFFSETS_TOPIC), partition(8, 0, &[1], 1, 0).into()];
+    let limits = [setting(7, "retention.ms", "5"), setting(7, "retention.bytes", "6")];
+    let running = changed(&changed(&orders(), limits), offsets);
+    let pause = BrokerSettingRecord { broker_id: -1, name: RETENTION_PAUSED.into(), value: Some("true".into()) };
+    let paused = changed(&running, [pause.into()]);
+    let settings = |before: &Image, after: &Image, configured: &BrokerSettings, is_internal: bool| {
+        let changes = MetadataDelta::new(LOCAL, before, after, configured).changes;
+        changes.into_iter().find(|change| change.topic.name.is_internal() == is_internal).expect("a change").settings
+    };
+    let limits = |of: &TopicSettings| (of.retention_ms, of.retention_bytes, of.min_compaction_lag_ms);
+    let lifted = settings(&running, &paused, &defaults(), false);
+    assert_eq!(limits(&lifted), (None, None, i64::MAX));
+    assert_eq!((lifted.local_retention_ms(), lifted.local_retention_bytes()), (Some(5), Some(6)));
+    assert_eq!(settings(&running, &paused, &defaults(), true).min_compaction_lag_ms, 0);
+    assert_eq!(limits(&settings(&paused, &running, &defaults(), false)), (Some(5), Some(6), 0));
+    let file = BrokerSettings::parse([(RETENTION_PAUSED.to_owned(), "true".to_owned())].into()).expect("valid");
+    assert_eq!(settings(&Image::empty(), &running, &file, false), lifted);
 }
 
 #[test]

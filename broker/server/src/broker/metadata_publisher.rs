@@ -61,7 +61,7 @@ impl Broker {
         self.platform.health.begin_step(VitalThread::MetadataPublisher);
         let _one_at_a_time = self.publishing.lock();
         let before = self.image();
-        let delta = MetadataDelta::new(self.id, &before, image, &self.settings.topic_defaults);
+        let delta = MetadataDelta::new(self.id, &before, image, &self.settings);
         // The flag is set before a restore is published, and cleared after its end is published.
         if image.is_restoring() {
             self.platform.health.set_restoring(true);

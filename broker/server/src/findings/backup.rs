@@ -3,7 +3,7 @@
 use std::cmp::Reverse;
 
 use odradek_metadata::{DeletedTieredTopic, Image, RestoreStage, TopicRestore};
-use odradek_model::{BucketState, DELETED_TOPIC_RETENTION, TopicId, TopicName};
+use odradek_model::{BucketState, DELETED_TOPIC_RETENTION, RETENTION_PAUSED, TopicId, TopicName};
 use odradek_security::acl::{Operation, ResourceType};
 use odradek_status_api::RestoreView;
 use odradek_tiering_tasks::backups::RestoreProgress;
@@ -40,6 +40,7 @@ impl Broker {
             loss_count: restore.origin.loss_count,
             losses: restore.origin.losses.clone(),
             overriding_settings: self.settings.overriding_settings(&image, self.id),
+            is_retention_paused: self.settings.current_number(&image, self.id, RETENTION_PAUSED) != 0,
         })
     }
 

@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeSet, HashMap};
 
-use odradek_model::Timestamp;
+use odradek_model::{RETENTION_PAUSED, Timestamp};
 use odradek_wire::messages::{
     ConfigResourceType, DescribeConfigsRequest, DescribeConfigsResource, MetadataResponse, MetadataResponsePartition,
     MetadataResponseTopic,
@@ -18,6 +18,7 @@ use super::layout::name_of;
 use super::moves::{MovingPartition, find_move};
 use super::tiering::BucketConflict;
 use super::{Survey, grouped_digits};
+use crate::retention::RESUME_COMMAND;
 use crate::{Error, format_bytes};
 
 /// Partitions that a problem names: about one line of a page.
@@ -100,6 +101,8 @@ pub enum ProblemKind {
     VolumeNearlyFull,
     /// A broker keeps directories without using them, for example because their topics are unknown.
     DirectoriesSetAside,
+    /// Retention and compaction delete no records, usually because of a restore.
+    RetentionPaused,
 }
 
 impl ProblemKind {
@@ -186,6 +189,7 @@ impl Survey<'_> {
         if let Some(offline) = problems.iter_mut().find(|problem| problem.kind == ProblemKind::Offline) {
             offline.next_step += &lost_volume_step(backup.as_ref());
         }
+        problems.extend(self.paused_retention(&brokers).await);
         let partitions = layout.topics.iter().map(|topic| topic.partitions.len()).sum();
         Health {
             summary: summary(&problems, partitions),
@@ -200,6 +204,34 @@ impl Survey<'_> {
             backup,
             topic_names: layout.topics.iter().map(|topic| name_of(topic).to_owned()).collect(),
         }
+    }
+
+    /// Asks one broker, unless the account may not even describe the cluster.
+    async fn paused_retention(&mut self, brokers: &[Broker]) -> Option<Problem> {
+        let broker = brokers.iter().find(|broker| broker.state == BrokerState::Up && !broker.volumes.is_empty())?;
+        let resources = vec![DescribeConfigsResource {
+            resource_type: ConfigResourceType::Broker.into(),
+            resource_name: broker.id.to_string().into(),
+            configuration_keys: Some(vec![RETENTION_PAUSED.into()]),
+        }];
+        let request = DescribeConfigsRequest { resources, ..DescribeConfigsRequest::default() };
+        let result = self.ask([(broker.id, request)].into()).await.remove(&broker.id)?.results.pop()?;
+        // Only a cluster with a store can have been paused by a restore, without a person's knowledge.
+        if result.error_code != 0 && broker.tiered_storage.is_some() {
+            let note =
+                "Whether retention is paused is unknown: that needs the DescribeConfigs permission on the cluster.";
+            self.note(note.to_owned());
+        }
+        let is_paused =
+            result.configs.iter().any(|one| one.name == RETENTION_PAUSED && one.value.as_deref() == Some("true"));
+        is_paused.then(|| {
+            let step = format!(
+                "No record expires or is compacted, so the volumes and the bucket keep growing. Once you have saved the \
+                 restored records that you need, or raised their retention, run `{RESUME_COMMAND}`."
+            );
+            let summary = "Retention is paused".to_owned();
+            Problem { broker: None, ..Problem::of_broker(broker.id, ProblemKind::RetentionPaused, summary, step) }
+        })
     }
 
     /// `min.insync.replicas` of those topics that have a replica that is not in sync.

@@ -139,12 +139,15 @@ fn describe(restore: &RestoreView) -> NewCondition {
 
 fn outcome(restore: &RestoreView) -> String {
     let point = restore.recovery_point_ms.and_then(|ms| Timestamp::from_second(ms / 1000).ok());
-    let restored = format!(
+    let mut restored = format!(
         "restored snapshot {} of cluster {}, whose recovery point is {}",
         restore.snapshot,
         quote(&restore.source_cluster_id),
         point.map_or_else(|| "unknown".to_owned(), |time| time.to_string())
     );
+    if restore.is_retention_paused {
+        restored.push_str("; retention and compaction are paused until you run `odradek broker resume-retention`");
+    }
     if restore.loss_count == 0 {
         return restored;
     }

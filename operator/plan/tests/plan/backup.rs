@@ -142,10 +142,13 @@ fn the_condition_shows_the_progress_the_obstacle_and_the_losses() {
         recovery_point_ms: Some(60_999),
         loss_count: 12,
         losses: vec!["orders-0".into()],
+        is_retention_paused: true,
         ..stage("Done")
     };
     let message = restored(Some(done));
-    for part in ["True/Done", "snapshot 7 of cluster old", "1970-01-01T00:01:00Z", "12 range", "orders-0"] {
+    for part in
+        ["True/Done", "snapshot 7 of cluster old", "1970-01-01T00:01:00Z", "12 range", "orders-0", "resume-retention"]
+    {
         assert!(message.contains(part), "{message}");
     }
     assert_eq!(next(&mut with_bucket(""), &answered(None), "Restored"), "");

@@ -2,11 +2,14 @@
 //! The first stage of a restore, which checks and copies the objects. It creates no topic before all of them are copied.
 use std::sync::Arc;
 
-use odradek_metadata::records::{TieredClusterRecord, TieredPartitionRecord};
+use odradek_metadata::records::{BrokerSettingRecord, TieredClusterRecord, TieredPartitionRecord};
 use odradek_metadata::{
     AlterBackup, AlterBucket, Image, MAX_RESTORE_MESSAGE_CHARS, MAX_RESTORE_MESSAGES, Record, RestoreOrigin,
 };
-use odradek_model::{MANAGED_REPLICATION_FACTOR, MANAGED_TOPICS, SnapshotName, TopicId, TopicIdPartition};
+use odradek_model::{
+    MANAGED_REPLICATION_FACTOR, MANAGED_TOPICS, RETENTION_PAUSED, SnapshotName, TopicDefaults, TopicId,
+    TopicIdPartition, TopicSettings,
+};
 use odradek_platform::threads::on_blocking_thread;
 use odradek_tiering::PlantedBug;
 use odradek_tiering::bucket_manager::{Cut, encode_snapshot};
@@ -17,7 +20,7 @@ use super::space::find_shortage;
 use super::{check_no_conflict, commit, show_problem, show_progress};
 use crate::backups::snapshots::Snapshot;
 use crate::backups::walk::{PartitionChain, Target, Transfer, Walk, WalkOutcome};
-use crate::backups::{Backup, Backups, format_time};
+use crate::backups::{Backup, Backups, RestoreChoice, format_time};
 use crate::bucket::{Bucket, RemoteError};
 use crate::bucket_manager::requests::{Listing, alter_backup, execute};
 use crate::bucket_manager::snapshots::list_and_check;
@@ -83,7 +86,7 @@ pub(super) async fn copy_cluster(manager: &BucketManager) -> Result<(), ManagerE
         losses: loss_messages(&outcome),
         offsets_retention_minutes: snapshot.image.saved_offsets_retention_minutes(),
     };
-    let plan = Box::pin(upload_plan(manager, snapshot, &outcome)).await?;
+    let plan = Box::pin(upload_plan(manager, snapshot, &source.choice, &outcome)).await?;
     commit(parts, AlterBackup::Plan { plan, origin }).await.map(drop)
 }
 
@@ -99,6 +102,7 @@ fn wanted_replicas(source: &Image, chain: &PartitionChain) -> usize {
 async fn upload_plan(
     manager: &BucketManager,
     snapshot: Snapshot,
+    choice: &RestoreChoice,
     outcome: &WalkOutcome,
 ) -> Result<SnapshotName, ManagerError> {
     let parts = &manager.parts;
@@ -107,6 +111,10 @@ async fn upload_plan(
     let mut changes: Vec<Record> =
         outcome.shortened.iter().map(|(key, state)| TieredPartitionRecord::new(*key, state).into()).collect();
     changes.extend(image.restore_file_defaults(&parts.settings.topic_defaults));
+    let age_ms = parts.clock.now_ms().saturating_sub(time_ms.unwrap_or(snapshot.info.created_ms));
+    // The setting is loaded before the topics. A value in the new cluster's own configuration is a person's choice.
+    let may_pause = parts.settings.configured_number(RETENTION_PAUSED).is_none();
+    let (names_moment, settings) = (choice.names_moment(), Arc::clone(&parts.settings));
     // The source's bucket conflict and the names of its snapshots say nothing about this cluster's prefix.
     changes.push(TieredClusterRecord::default().into());
     // The source may have handed out producer ids and schema ids after its snapshot.
@@ -121,6 +129,11 @@ async fn upload_plan(
     let encode = move || {
         let epoch = image.epoch();
         let applied = changes.iter().try_for_each(|record| image.apply_mut(epoch, record));
+        if may_pause && (names_moment || would_expire(&image, &settings.topic_defaults, age_ms)) {
+            let pause =
+                BrokerSettingRecord { broker_id: -1, name: RETENTION_PAUSED.into(), value: Some("true".into()) };
+            image.apply_mut(epoch, &pause.into()).expect("a setting of all brokers always applies");
+        }
         // The copied chains end at the source's cut, so the plan is a cut too.
         let image = Arc::new(image);
         let cut = time_ms.map(|time_ms| Cut::new(time_ms, Arc::clone(&image)));
@@ -133,6 +146,18 @@ async fn upload_plan(
     let key = snapshot_key(name);
     parts.bucket.with_retries(|| parts.bucket.put(&key, bytes.clone())).await?;
     Ok(name)
+}
+
+/// Whether the backup is older than half of the `retention.ms` of a topic with records. Retention would then delete most of them
+/// at once. A younger backup loses only its oldest records, as the source would have, so its restore needs no further step.
+fn would_expire(plan: &Image, configured: &TopicDefaults, age_ms: i64) -> bool {
+    let defaults = plan.topic_defaults(configured, None);
+    plan.topics().filter(|topic| !topic.name.is_internal()).any(|topic| {
+        let settings = TopicSettings::resolve_readable(&topic.overrides, &defaults);
+        settings.cleanup.delete
+            && settings.retention_ms.is_some_and(|retention_ms| age_ms > retention_ms / 2)
+            && topic.bucket_states().any(|(_, state)| state.objects.is_some())
+    })
 }
 
 /// Copies the objects of a deleted topic to the new id, and creates the topic. An obstacle that needs a person ends the

@@ -5,7 +5,9 @@ use std::convert::Infallible;
 use std::time::Duration;
 
 use odradek_metadata::{AlterBackup, DownloadedPartition, Image, MAX_DOWNLOADED_PARTITIONS};
-use odradek_model::{BackupPhase, BrokerEpoch, BrokerId, LeaderEpoch, OFFSETS_TOPIC, TopicId, TopicIdPartition};
+use odradek_model::{
+    BackupPhase, BrokerEpoch, BrokerId, LeaderEpoch, OFFSETS_TOPIC, RETENTION_PAUSED, TopicId, TopicIdPartition,
+};
 use odradek_tiering::PlantedBug;
 use odradek_wire::private::BackupStepRequest;
 use tokio::time::Instant;
@@ -57,6 +59,12 @@ pub(super) async fn finish_cluster(
     let settings = parts.settings.overriding_settings(&parts.metadata.image(), parts.id);
     if !settings.is_empty() {
         tracing::warn!(?settings, "restored settings override the configuration; change them with kafka-configs.sh");
+    }
+    if parts.settings.current_number(&parts.metadata.image(), parts.id, RETENTION_PAUSED) != 0 {
+        tracing::warn!(
+            "retention and compaction are paused, so that the restored records do not expire; resume them with \
+             `odradek broker resume-retention`"
+        );
     }
     commit(parts, AlterBackup::Finish).await.map(drop)
 }

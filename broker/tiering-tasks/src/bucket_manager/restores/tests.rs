@@ -4,13 +4,14 @@ use std::collections::BTreeMap;
 use std::pin::Pin;
 
 use bytes::Bytes;
-use odradek_metadata::records::RegisterBrokerRecord;
+use odradek_metadata::records::{BrokerSettingRecord, RegisterBrokerRecord};
 use odradek_metadata::{
     AlterSettings, BrokerSettingsScope, ControllerCommand, ControllerReply, ControllerSettings, DeleteTopics, Record,
     ResourceChanges, SettingOperation, SettingsResource, TopicReference, begin_restore, decide,
 };
 use odradek_model::{
-    BackupPhase, BrokerId, BucketPhase, LeaderEpoch, OFFSETS_TOPIC, RESTORE_TOPIC, TieredPhase, TopicIdPartition,
+    BackupPhase, BrokerId, BucketPhase, LeaderEpoch, OFFSETS_TOPIC, RESTORE_TOPIC, RETENTION_PAUSED, TieredPhase,
+    TopicIdPartition,
 };
 use odradek_objects::{Operation, StoreErrorKind};
 use odradek_peers::controller::{CommittedReply, ControllerInbox, ControllerStatus, NodeEvent, channel};
@@ -251,6 +252,28 @@ async fn nothing_is_copied_without_the_brokers_the_store_and_the_space() {
         assert!(test.objects_below("new/").is_empty());
         *test.brokers.free_bytes.lock() = Some(needed * 5 / 4);
         test.expect(RestoreStage::Done, "").await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn retention_is_paused_for_a_named_moment_and_for_records_that_would_expire() {
+    let (at, named) = (Some(RECOVERY_POINT_MS), Some(2));
+    for (at_ms, snapshot, retention_ms, is_paused) in
+        [(None, None, "-1", false), (at, None, "-1", true), (None, named, "-1", true), (None, None, "1000", true)]
+    {
+        let mut source = Source::new("t", BucketPhase::Backup(BackupPhase::Uploading));
+        source.apply(BrokerSettingRecord {
+            broker_id: -1,
+            name: "log.retention.ms".into(),
+            value: Some(retention_ms.into()),
+        });
+        source.upload_snapshot("old", 2);
+        let choice = RestoreChoice { snapshot, at_ms, ..RestoreChoice::default() };
+        let mut test = Test::cluster(source, |restore| restore.choice = choice);
+        tokio::time::sleep(Duration::from_secs(1)).await;
+        test.expect(RestoreStage::Done, "").await;
+        let paused = test.manager.parts.settings.current_number(&test.image, BrokerId(0), RETENTION_PAUSED);
+        assert_eq!(paused != 0, is_paused, "{at_ms:?} {snapshot:?} {retention_ms}");
     }
 }
 
