@@ -52,7 +52,18 @@ pub async fn read_footer(
     size: u64,
 ) -> Result<Footer, RemoteError> {
     let mut object = ObjectReader::new(bucket, key, name);
-    let header = object.read_trailer(size).await?;
+    let header = object.read_trailer(0..size).await?;
+    object.decode(header.footer_range(), move |bytes| header.decode_footer(&bytes)).await
+}
+
+/// As [`read_footer`], but the entry shows where the footer begins, so no batch is read.
+pub(crate) async fn read_listed_footer(
+    bucket: &Bucket,
+    key: TopicIdPartition,
+    entry: &ObjectEntry,
+) -> Result<Footer, RemoteError> {
+    let mut object = ObjectReader::new(bucket, key, entry.name);
+    let header = object.read_trailer(entry.record_bytes..entry.size).await?;
     object.decode(header.footer_range(), move |bytes| header.decode_footer(&bytes)).await
 }
 
@@ -249,7 +260,7 @@ pub async fn read_batches(
     max_bytes: usize,
 ) -> Result<Bytes, RemoteError> {
     let mut object = ObjectReader::new(bucket, key, name);
-    let header = object.read_trailer(size).await?;
+    let header = object.read_trailer(0..size).await?;
     let index = object.read_index(Arc::new(header)).await?;
     let Some(numbers) = index.select(offset, max_bytes) else { return Ok(Bytes::new()) };
     Ok(object.read_blocks(index, numbers).await?.read(offset..name.end, max_bytes, true).records)
@@ -264,7 +275,7 @@ pub(crate) async fn verify_blocks(
     read_bytes: usize,
 ) -> Result<Footer, RemoteError> {
     let mut object = ObjectReader::new(bucket, key, name);
-    let header = object.read_trailer(size).await?;
+    let header = object.read_trailer(0..size).await?;
     let for_index = Arc::new(header.clone());
     let footer = object.decode(header.footer_range(), move |bytes| header.decode_footer(&bytes)).await?;
     if !offsets.is_empty() {
@@ -356,7 +367,7 @@ async fn search_lists(
                 };
                 lost.push(unusable);
                 object = ObjectReader::new(bucket, key, previous);
-                header = object.read_trailer(size).await;
+                header = object.read_trailer(0..size).await;
             }
         }
     };
@@ -422,8 +433,10 @@ impl<'a> ObjectReader<'a> {
         self.name_error(FooterHeader::from_start(self.partition, entry, &self.buffer))
     }
 
-    async fn read_trailer(&mut self, size: u64) -> Result<FooterHeader, RemoteError> {
-        self.fill(size.saturating_sub(FOOTER_READ_BYTES)..size).await?;
+    /// Reads no byte outside `range`, which has to end with the object.
+    async fn read_trailer(&mut self, range: Range<u64>) -> Result<FooterHeader, RemoteError> {
+        let size = range.end;
+        self.fill(size.saturating_sub(FOOTER_READ_BYTES).max(range.start)..size).await?;
         self.name_error(FooterHeader::from_end(self.partition, &self.name, size, &self.buffer))
     }
 

@@ -5,6 +5,7 @@ use std::sync::{Arc, OnceLock};
 
 use odradek_metadata::BrokerSettings;
 use odradek_model::{LeaderEpoch, Offset, Timestamp, TopicIdPartition};
+use odradek_objects::ObjectStore;
 use odradek_peers::{ControllerClient, Peers};
 use odradek_platform::clock::Random;
 use odradek_platform::threads::{RunningWork, ThreadPool};
@@ -56,6 +57,8 @@ pub(crate) struct Context {
     pub(crate) peers: Arc<Peers>,
     pub(crate) controller_client: Arc<ControllerClient>,
     pub(crate) random: Arc<dyn Random>,
+    /// The store with the backup from which the cluster is restored, if the configuration names one.
+    pub(crate) source_store: Option<Arc<dyn ObjectStore>>,
     /// The memory for uploads.
     pub(crate) memory_bytes: usize,
     pub(crate) threads: OnceLock<ThreadPool>,

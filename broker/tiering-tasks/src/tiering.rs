@@ -172,6 +172,7 @@ impl Tiering {
             peers,
             controller_client,
             random,
+            source_store: restore.as_ref().map(|source| Arc::clone(&source.store)),
             memory_bytes: memory_bytes / 2,
             threads: OnceLock::new(),
             report: Mutex::default(),

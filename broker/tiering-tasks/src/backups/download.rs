@@ -2,11 +2,15 @@
 //! Downloads the backups of this broker's replicas that are in the phase `Restoring`, from the cluster's own bucket.
 //!
 //! This module reads the objects in order and retries. The partition decides what is written to its log.
+//!
+//! The restore of a cluster may have copied an object without reading its batches. If the copy turns out to be unreadable, each
+//! attempt also tries the original, which a person may have put back meanwhile.
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
-use odradek_model::{BackupPhase, BucketState, LeaderEpoch, ObjectEntry, Offset, TopicIdPartition};
+use bytes::Bytes;
+use odradek_model::{BackupPhase, BucketState, ClusterId, LeaderEpoch, ObjectEntry, Offset, TopicIdPartition};
 use odradek_partition::DownloadedObject;
 use odradek_platform::task_set::TaskSet;
 use odradek_platform::threads::{ThreadPool, finished};
@@ -138,6 +142,7 @@ impl Downloader {
         };
         let (back_off, mut wait) = (BackOff::new(&self.context.settings), Duration::ZERO);
         let mut reader = ChainReader::new(&self.context.bucket, &self.budget, key, &state);
+        reader.source = self.source_bucket();
         while let Some(offset) = replica.download_position().filter(|_| !refill_epoch.is_some_and(is_outdated)) {
             let Err(error) = Box::pin(self.download_object(&replica, &mut reader, offset)).await else {
                 wait = Duration::ZERO;
@@ -164,6 +169,15 @@ impl Downloader {
         self.downloads.problems.lock().remove(&key);
     }
 
+    /// The prefix from which the running restore of the cluster has copied the objects.
+    fn source_bucket(&self) -> Option<Arc<Bucket>> {
+        let Context { source_store, settings, replicas, .. } = &*self.context;
+        let image = replicas.image();
+        let restore = image.cluster_restore().filter(|_| image.is_restoring())?;
+        let cluster = ClusterId::new(&restore.origin.cluster_id).ok()?;
+        Some(Arc::new(Bucket::new(source_store.clone()?, &cluster, settings, Arc::clone(&replicas.clock))))
+    }
+
     async fn download_object(
         &self,
         replica: &Arc<Replica>,
@@ -173,6 +187,10 @@ impl Downloader {
         let (object, permit) = reader.read(offset).await.map_err(|error| match error {
             RemoteError::Unavailable(reason) => reason,
             error if replica.refill_epoch().is_some() => format!("{error}; restore the object"),
+            error if self.context.replicas.image().is_restoring() => format!(
+                "{error}; put an intact version under that key or into the source, or start over with empty volumes, a \
+                 new cluster id and `acceptLoss` or --accept-loss, which checks all records first"
+            ),
             error => format!("{error}; restore the object, or begin the restore again"),
         })?;
         let (manager, replica) = (Arc::clone(&self.context.replica_manager), Arc::clone(replica));
@@ -218,6 +236,8 @@ type ReadResult = Result<(DownloadedObject, OwnedSemaphorePermit), RemoteError>;
 /// Reads the objects of one chain in order, and reads ahead as far as the budget allows.
 struct ChainReader<'a> {
     bucket: &'a Arc<Bucket>,
+    /// Contains the originals of the objects, if they are copies.
+    source: Option<Arc<Bucket>>,
     budget: &'a Budget,
     key: TopicIdPartition,
     state: &'a BucketState,
@@ -229,7 +249,7 @@ struct ChainReader<'a> {
 
 impl<'a> ChainReader<'a> {
     fn new(bucket: &'a Arc<Bucket>, budget: &'a Budget, key: TopicIdPartition, state: &'a BucketState) -> Self {
-        Self { bucket, budget, key, state, started: VecDeque::new(), listed: VecDeque::new() }
+        Self { bucket, source: None, budget, key, state, started: VecDeque::new(), listed: VecDeque::new() }
     }
 
     /// Frees what was read ahead. The next read may then begin at any offset.
@@ -254,7 +274,7 @@ impl<'a> ChainReader<'a> {
             };
             let Some(permit) = permit else { break };
             let mut task = TaskSet::default();
-            task.spawn(read_object(Arc::clone(self.bucket), self.key, entry, permit));
+            task.spawn(read_or_replace(Arc::clone(self.bucket), self.source.clone(), self.key, entry, permit));
             self.started.push_back(task);
             self.listed.pop_front();
         }
@@ -269,27 +289,55 @@ impl<'a> ChainReader<'a> {
     }
 }
 
-async fn read_object(
+/// Reads an object. If it is unreadable and its original in `source` is intact, the original replaces it.
+async fn read_or_replace(
     bucket: Arc<Bucket>,
+    source: Option<Arc<Bucket>>,
     partition: TopicIdPartition,
     entry: ObjectEntry,
     permit: OwnedSemaphorePermit,
 ) -> ReadResult {
-    let (key, name) = (object_key(partition, &entry.name), entry.name);
-    let bytes = bucket.get(&key, 0..entry.size).await?;
-    // The thread keeps the permit, since it goes on if this task is cancelled.
-    let (decoded, permit) = bucket.compute(move || (decode_object(partition, &name, &bytes), permit)).await;
-    let (batches, footer) = decoded.map_err(|error| bucket.damaged(&key, error))?;
-    if footer.entry != entry {
-        return Err(bucket.damaged(&key, "its footer differs from its entry in the chain"));
+    let (outcome, permit) = read_object(&bucket, partition, entry, permit).await;
+    match (outcome, source) {
+        (Err(error @ (RemoteError::Missing { .. } | RemoteError::Damaged { .. })), Some(source)) => {
+            let (original, permit) = read_object(&source, partition, entry, permit).await;
+            let (bytes, object) = original.map_err(|_| error)?;
+            let key = object_key(partition, &entry.name);
+            bucket.put(&key, bytes).await?;
+            tracing::info!(key = bucket.full_key(&key), "replaced an unreadable copy with its original in the source");
+            Ok((object, permit))
+        }
+        (outcome, _) => outcome.map(|(_, object)| (object, permit)),
     }
-    Ok((DownloadedObject { name, batches, aborted: footer.state.aborted }, permit))
+}
+
+/// Returns the whole object and its verified content, and gives the permit back.
+async fn read_object(
+    bucket: &Bucket,
+    partition: TopicIdPartition,
+    entry: ObjectEntry,
+    permit: OwnedSemaphorePermit,
+) -> (Result<(Bytes, DownloadedObject), RemoteError>, OwnedSemaphorePermit) {
+    let (key, name) = (object_key(partition, &entry.name), entry.name);
+    let bytes = match bucket.get(&key, 0..entry.size).await {
+        Ok(bytes) => bytes,
+        Err(error) => return (Err(error), permit),
+    };
+    // The thread keeps the permit, since it goes on if this task is cancelled.
+    let (decoded, bytes, permit) =
+        bucket.compute(move || (decode_object(partition, &name, &bytes), bytes, permit)).await;
+    let outcome = match decoded {
+        Ok((batches, footer)) if footer.entry == entry => {
+            Ok((bytes, DownloadedObject { name, batches, aborted: footer.state.aborted }))
+        }
+        Ok(_) => Err(bucket.damaged(&key, "its footer differs from its entry in the chain")),
+        Err(error) => Err(bucket.damaged(&key, error)),
+    };
+    (outcome, permit)
 }
 
 #[cfg(test)]
 mod tests {
-    use bytes::Bytes;
-
     use super::*;
     use crate::chain::tests::{Chain, KEY, batch};
 

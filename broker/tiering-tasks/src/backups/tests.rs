@@ -223,7 +223,12 @@ async fn an_unusable_newest_snapshot_is_never_replaced_silently() {
     for number in 1..=6 {
         assert_eq!(source.choose(Some(number)).await.ok(), [1, 5].contains(&number).then_some(number));
     }
-    let listed = source.backups().snapshots(&ClusterId::new("old").unwrap(), &SnapshotFilter::default()).await.unwrap().snapshots;
+    let listed = source
+        .backups()
+        .snapshots(&ClusterId::new("old").unwrap(), &SnapshotFilter::default())
+        .await
+        .unwrap()
+        .snapshots;
     let listed: Vec<_> = listed.iter().map(|info| (info.number, info.has_conflict || info.problem.is_some())).collect();
     assert_eq!(listed, [(5, true), (4, true), (4, true), (3, true), (2, false), (1, false)]);
 }
@@ -494,7 +499,7 @@ async fn the_loss_of_a_head_includes_the_transactions_that_the_restore_aborts() 
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_store_copies_each_object_once_and_only_the_records_of_backups_are_checked() {
+async fn the_store_copies_each_object_once_and_only_the_records_of_small_backups_are_checked() {
     let url: StoreUrl = "s3://bucket".parse().unwrap();
     for (phase, loss_count) in
         [(BucketPhase::Tiered(TieredPhase::Active), 0), (BucketPhase::Backup(BackupPhase::Uploading), 1)]

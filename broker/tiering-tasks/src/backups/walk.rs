@@ -2,7 +2,8 @@
 //! Checks each object that a restore needs, copies it if there is a target, and works out the losses.
 //!
 //! An object is written only after its check. So a walk skips the objects that the target already contains, and is cheap to
-//! repeat. An unavailable store fails the walk, and never counts as a loss.
+//! repeat. An unavailable store fails the walk, and never counts as a loss. If the store copies an object by itself, the check
+//! usually covers only the footer, since the batches are verified when a replica or a consumer reads them.
 //!
 //! A tiered partition loses only the offsets that its readers cannot read either, and consumers get an error there. A backup
 //! becomes a local log, in which a hole would go unnoticed, and could contain the tombstones for earlier values. So a backup keeps
@@ -73,7 +74,7 @@ impl PartitionChain {
 /// How an object gets into the target.
 #[derive(Clone, Copy)]
 pub(crate) enum Transfer<'a> {
-    /// The target's store copies the object from this URL. Of a tiered object, only the footer is read.
+    /// The target's store copies the object from this URL, so that usually only its footer is read.
     Copy(&'a StoreUrl),
     /// The object is read and uploaded.
     Upload,
@@ -342,7 +343,7 @@ impl<'a> Walk<'a> {
         }
         let is_copied = self.find_copies(key, &entries).await?;
         let mut listed = Vec::new();
-        if self.reads_only_footers(partition) {
+        if self.copying_target().is_some() && !partition.state.phase.is_backup() {
             let offsets = entries[0].name.base..entries[entries.len() - 1].name.end;
             listed = unreadable::list_names(source, partition, offsets).await?;
         }
@@ -350,9 +351,24 @@ impl<'a> Walk<'a> {
             .await
     }
 
-    fn reads_only_footers(&self, partition: &PartitionChain) -> bool {
-        self.target.is_some_and(|target| matches!(target.transfer, Transfer::Copy(_)))
-            && !partition.state.phase.is_backup()
+    /// The target, if its store copies the objects by itself.
+    fn copying_target(&self) -> Option<Target<'a>> {
+        self.target.filter(|target| matches!(target.transfer, Transfer::Copy(_)))
+    }
+
+    /// A download cannot give up records, so a walk that accepts losses has to find all damage in a backup itself. A small object
+    /// of a backup is checked completely too, since its batches cost no further request.
+    fn reads_only_footer(&self, partition: &PartitionChain, entry: &ObjectEntry) -> bool {
+        self.copying_target().is_some_and(|target| {
+            !partition.state.phase.is_backup() || (!target.accepts_loss && entry.size > FOOTER_READ_BYTES)
+        })
+    }
+
+    /// Whether an earlier walk, which accepted no loss, may have copied the object without a check of its batches.
+    fn needs_second_check(&self, partition: &PartitionChain, entry: &ObjectEntry) -> bool {
+        partition.state.phase.is_backup()
+            && entry.size > FOOTER_READ_BYTES
+            && self.copying_target().is_some_and(|target| target.accepts_loss)
     }
 
     /// For each of these consecutive objects, whether the target lists it with the right size.
@@ -387,8 +403,9 @@ impl<'a> Walk<'a> {
         listed: &[ObjectName],
     ) -> Result<Checked, RemoteError> {
         let _slot = self.slots.acquire().await.expect("the semaphore is never closed");
+        let is_done = is_copied && !self.needs_second_check(partition, entry);
         // The boxes keep the many futures small that wait for a slot.
-        let result = if is_copied { Ok(()) } else { Box::pin(self.check_and_copy(partition, entry)).await };
+        let result = if is_done { Ok(()) } else { Box::pin(self.check_and_copy(partition, entry)).await };
         let checked = match result {
             Ok(()) => {
                 let name = entry.name;
@@ -417,7 +434,7 @@ impl<'a> Walk<'a> {
         let (source, key) = (self.source, partition.key);
         let new_key = self.target.map_or(key, |target| target.key(key));
         let (reads_records, bytes) = match self.target.map(|target| target.transfer) {
-            _ if self.reads_only_footers(partition) => {
+            _ if self.reads_only_footer(partition, entry) => {
                 (false, entry.size.saturating_sub(entry.record_bytes).saturating_add(FOOTER_READ_BYTES))
             }
             Some(Transfer::Rebind(_)) => (true, entry.size.saturating_mul(2)),
@@ -429,7 +446,7 @@ impl<'a> Walk<'a> {
             let read = || self.window.run(entry.size, Box::pin(chain::read_object(source, key, entry, new_key.topic)));
             source.with_retries(read).await?
         } else {
-            (Bytes::new(), source.with_retries(|| chain::read_footer(source, key, entry.name, entry.size)).await?)
+            (Bytes::new(), source.with_retries(|| chain::read_listed_footer(source, key, entry)).await?)
         };
         if footer.entry != *entry {
             let reason = "the footer differs from the entry that refers to the object";

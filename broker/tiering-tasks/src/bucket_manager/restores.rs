@@ -5,7 +5,7 @@
 //! stage simply starts over. A cluster passes three stages, and a topic the first and the last:
 //!
 //! 1. `copying` checks the objects, and copies them. A cluster then uploads its *plan*: the source's snapshot, adjusted to
-//!    the copies. From then on it no longer needs the source.
+//!    the copies. From then on it needs the source only to replace a damaged copy.
 //! 2. [`load`] commits the metadata of the plan.
 //! 3. `downloading` waits until all replicas have downloaded the backups, and lowers the offsets of groups.
 mod copying;

@@ -22,9 +22,11 @@ use tokio::net::TcpStream;
 use uuid::Uuid;
 
 use super::cluster::{ALL_TOPICS, GROUP_KEY, TIERED, TieredCluster, bytes_of};
-use super::store::RecordingStore;
+use super::store::{RecordingStore, with_damaged_block};
 use crate::support::cluster::get;
-use crate::support::{BY_NAME, commit_request, create, fetch_request, frame_of, now_ms, offset_fetch_request, produce};
+use crate::support::{
+    BY_NAME, batch, commit_request, create, fetch_request, frame_of, now_ms, offset_fetch_request, produce,
+};
 
 /// The topics beside the ordinary topic `t`, each with its setting.
 const OTHER_TOPICS: [(&str, (&str, &str)); 2] = [("tiered", TIERED), ("compacted", ("cleanup.policy", "compact"))];
@@ -164,6 +166,78 @@ async fn one_broker_is_restored_to_three_that_only_read_its_store() {
         requests.iter().all(|request| matches!(request.operation, Operation::Get | Operation::List)),
         "{requests:?}"
     );
+}
+
+/// A lost cluster whose topic `t` has four objects of 300 KB with one record each, and the keys of these objects.
+async fn lose_cluster_with_large_objects() -> (TieredCluster, Vec<String>) {
+    let mut source = TieredCluster::three_brokers(&ALL_TOPICS).await;
+    source.create(&[0], &[]).await;
+    for offset in 0..4 {
+        let records = batch(&[vec![offset as u8; 300_000].as_slice()], now_ms());
+        let response = produce(&mut source.cluster.client(0).await, "t", records).await;
+        assert_eq!((response.error_code, response.base_offset), (0, offset));
+    }
+    source.until_backed_up().await;
+    source.cluster.kill_all().await;
+    let keys: Vec<_> = source.store.objects().into_iter().map(|object| object.key).collect();
+    assert_eq!(keys.len(), 4, "{keys:?}");
+    source.store.requests.lock().clear();
+    (source, keys)
+}
+
+async fn until_problem(restoring: &TieredCluster, stage: &str, part: &str) {
+    eventually_async(TIMEOUT, async || {
+        let view = restoring.cluster.brokers[0].as_ref().unwrap().restore().unwrap();
+        ensure!(view.stage == stage && view.problem.as_ref().is_some_and(|text| text.contains(part)), "{view:?}");
+        Ok(())
+    })
+    .await
+    .unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_restore_within_one_store_reads_each_byte_once() {
+    let (source, keys) = lose_cluster_with_large_objects().await;
+    let stored: u64 = keys.iter().map(|key| source.store.memory.object(key).unwrap().len() as u64).sum();
+    let mut restored = source.begin_restore(1, Arc::clone(&source.store)).await;
+    restored.until_restored().await;
+    let ranges = source.store.requests_for_records().into_iter().filter_map(|request| request.range);
+    let read: u64 = ranges.map(|range| range.end - range.start).sum();
+    assert!((stored..stored + stored / 50).contains(&read), "{read} bytes were read for {stored}");
+    read_batches(&restored, "t").await;
+    restored.cluster.kill_all().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn damage_that_only_the_download_finds_waits_until_the_source_is_repaired() {
+    let (source, keys) = lose_cluster_with_large_objects().await;
+    let memory = &source.store.memory;
+    let intact = memory.object(&keys[1]).unwrap();
+    memory.insert(&keys[1], with_damaged_block(&intact));
+    let mut restored = source.begin_restore(1, Arc::clone(&source.store)).await;
+    until_problem(&restored, "Downloading", "start over").await;
+    memory.insert(&keys[1], intact.clone());
+    restored.until_restored().await;
+    let (_, name) = keys[1].split_once('/').unwrap();
+    let versions: Vec<_> = memory.objects().into_iter().filter(|(key, _)| key.ends_with(name)).collect();
+    assert!(versions.len() == 2 && versions.iter().all(|(_, bytes)| *bytes == intact), "the copy is repaired too");
+    restored.cluster.kill_all().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_restore_that_accepts_losses_checks_the_batches_of_earlier_copies() {
+    let (source, keys) = lose_cluster_with_large_objects().await;
+    let memory = &source.store.memory;
+    memory.remove(&keys[0]);
+    memory.insert(&keys[1], with_damaged_block(&memory.object(&keys[1]).unwrap()));
+    let mut restored = source.begin_restore(1, Arc::clone(&source.store)).await;
+    until_problem(&restored, "Copying", "offsets 0 to 0").await;
+    restored.cluster.configs[0].restore_from.as_mut().unwrap().choice.accepts_loss = true;
+    restored.restart(0).await;
+    restored.until_restored().await;
+    let losses = restored.cluster.brokers[0].as_ref().unwrap().restore().unwrap().losses;
+    assert!(losses.len() == 1 && losses[0].contains("offsets 0 to 1"), "{losses:?}");
+    restored.cluster.kill_all().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

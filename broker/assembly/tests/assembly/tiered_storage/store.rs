@@ -65,7 +65,7 @@ pub(super) struct StoreRequest {
     pub(super) operation: Operation,
     /// The prefix of a listing, or the first key of a deletion.
     pub(super) key: String,
-    range: Option<Range<u64>>,
+    pub(super) range: Option<Range<u64>>,
 }
 
 /// An object with records, as its key describes it.
