@@ -76,7 +76,9 @@ pub use alter_partition::{
     ProposedPartition, ProposedReplica,
 };
 pub use alter_scram_credentials::{AlterScramCredentials, AlterScramCredentialsError, ScramCredentialChange};
-pub use alter_settings::{AlterSettings, AlterSettingsError, ResourceChanges, SettingOperation, SettingsResource};
+pub use alter_settings::{
+    AlterSettings, AlterSettingsError, ResourceChanges, SettingOperation, SettingsResource, TENANT_OPTION,
+};
 pub use alter_tiered::{AlterTiered, MAX_TIERED_PROPOSALS, TieredChange, TieredProposal};
 pub use broker_loads::PlacementLoads;
 pub use broker_state::{BrokerState, BrokerStateError, ChangeBrokerState, UnregisterBroker};

@@ -35,7 +35,7 @@ pub(crate) use client_quotas::client_quota_record;
 use deleted_topics::DeletedTopics;
 pub(crate) use file_defaults::FILE_PREFIX;
 use indexes::Indexes;
-pub use kept_topic::KeptTopic;
+pub use kept_topic::{KeptTopic, OriginalTopic};
 use odradek_model::{
     Account, BrokerEpoch, BrokerId, BucketState, ClusterId, ControllerEpoch, DirectoryId, LEADER_RACK, LeaderEpoch,
     LogPosition, Offset, PINNED, PartitionEpoch, ProducerId, TopicDefaults, TopicId, TopicIdPartition, TopicName,
@@ -45,8 +45,8 @@ use odradek_security::acl::AclIndex;
 use odradek_security::quota::QuotaIndex;
 use recent_changes::RecentChanges;
 pub use restores::{
-    ClusterRestore, MAX_RESTORE_MESSAGE_CHARS, MAX_RESTORE_MESSAGES, RestoreOrigin, RestoreStage, TopicRestore,
-    begin_restore,
+    ClusterRestore, MAX_RESTORE_MESSAGE_CHARS, MAX_RESTORE_MESSAGES, PastMoment, RestoreClient, RestoreOrigin,
+    RestoreStage, TopicRestore, begin_restore,
 };
 use rpds::{RedBlackTreeMapSync, VectorSync};
 pub use scram_credentials::ScramUsers;

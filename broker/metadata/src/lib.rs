@@ -43,8 +43,8 @@ pub use controller::{
     PRODUCER_ID_BLOCK_SIZE, PartitionHealth, PlacementLoads, PlantedBug, Probe, ProducerIdBlock, ProposedPartition,
     ProposedReplica, Reassignment, ReassignmentError, RecoveredPartition, RegisterBroker, RegisterBrokerError,
     ReplicaLog, ReplicaLogEnd, ResourceChanges, RestoreRecords, SESSION_TIMEOUT_MS, ScramCredentialChange,
-    SettingOperation, SettingsResource, StaleHeartbeat, StopReason, StopVerdict, TieredChange, TieredProposal,
-    TopicReference, TypedCommand, UNCLEAN_RECOVERY_TIMEOUT_MS, UnregisterBroker, UpdateFeatureLevel,
+    SettingOperation, SettingsResource, StaleHeartbeat, StopReason, StopVerdict, TENANT_OPTION, TieredChange,
+    TieredProposal, TopicReference, TypedCommand, UNCLEAN_RECOVERY_TIMEOUT_MS, UnregisterBroker, UpdateFeatureLevel,
     UpdateFeatureLevelError, bootstrap, decide, default_min_isr, default_min_isr_for_replicas,
     default_replication_factor, effective_min_isr, leaderless_logs, may_stop, ongoing_reassignments, typed_reply,
 };
@@ -55,8 +55,8 @@ pub use feature::SUPPORTED_FEATURE_LEVEL;
 pub use image::{
     ApplyError, BrokerCapacity, BrokerImage, BrokerSettingsScope, BucketConflict, BucketImage, ClusterRestore,
     ConflictReason, ControllerImage, DeletedTieredTopic, Doubt, Endpoint, Image, KeptTopic, LastKnownReplica,
-    MAX_RESTORE_MESSAGE_CHARS, MAX_RESTORE_MESSAGES, MAX_SNAPSHOT_NAMES, PartitionImage, RestoreOrigin, RestoreStage,
-    ScramUsers, TopicImage, TopicRestore, apply, begin_restore,
+    MAX_RESTORE_MESSAGE_CHARS, MAX_RESTORE_MESSAGES, MAX_SNAPSHOT_NAMES, OriginalTopic, PartitionImage, PastMoment,
+    RestoreClient, RestoreOrigin, RestoreStage, ScramUsers, TopicImage, TopicRestore, apply, begin_restore,
 };
 pub use log::{
     ExpectedMetadata, MAX_BATCH_BYTES, MAX_VOTERS_BYTES, MetadataBatch, MetadataLog, MetadataLogError,

@@ -54,7 +54,7 @@ pub use tiered_cluster::{SnapshotNameRecord, TieredClusterRecord};
 pub use tiered_partition::{ObjectEntryRecord, TieredPartitionRecord};
 pub use tiered_topic::TieredTopicRecord;
 pub use topic::TopicRecord;
-pub use topic_restore::TopicRestoreRecord;
+pub use topic_restore::{LiftedRetention, PastMomentRecord, TopicRestoreRecord};
 pub use topic_setting::TopicSettingRecord;
 pub use unregister_broker::UnregisterBrokerRecord;
 
@@ -151,7 +151,7 @@ kinds! {
     DeletedTieredTopic(DeletedTieredTopicRecord) = 26, fields [1, 2, 3, 4, 5, 6];
     TieredCluster(TieredClusterRecord) = 27, fields [1, 2, 3, 4, 5, 6, 7];
     ClusterRestore(ClusterRestoreRecord) = 28, fields [1, 2, 3, 4, 5, 6, 7, 8];
-    TopicRestore(TopicRestoreRecord) = 29, fields [1, 2, 3, 4, 5, 6, 7, 8];
+    TopicRestore(TopicRestoreRecord) = 29, fields [1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13];
 }
 
 /// One record, with the fields that this version does not know.

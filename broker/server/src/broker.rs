@@ -320,6 +320,7 @@ impl Broker {
         self.start_replication(tasks, stopping);
         self.replica_manager.spawn_tasks(Arc::clone(&self.cluster) as _, tasks, stopping);
         if let Some(tiering) = &self.tiering {
+            tiering.set_offset_decoding(crate::restore::decode_offset);
             tiering.set_offset_lowering(Arc::new(OffsetLowering(Arc::clone(&self.groups.coordinators))));
             tiering.set_commit_holding(Arc::new(CommitHolding(Arc::clone(&self.transactions.coordinators))));
             tiering.spawn_tasks(tasks, stopping);

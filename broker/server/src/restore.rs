@@ -4,10 +4,11 @@ use std::pin::Pin;
 use std::sync::Arc;
 
 use odradek_coordinator_tasks::{GroupCoordinators, TransactionCoordinators};
+use odradek_groups::StoredOffset;
 use odradek_metadata::Image;
 use odradek_model::{LeaderEpoch, OFFSETS_TOPIC};
 use odradek_replication_tasks::MetadataCache;
-use odradek_tiering_tasks::{HoldCommits, LowerOffsets};
+use odradek_tiering_tasks::{HoldCommits, LowerOffsets, OffsetRecord};
 use odradek_transactions::HoldState;
 
 /// Whether neither this image nor any later one shows a running restore. A restore begins in the batch that stores the
@@ -33,6 +34,12 @@ impl LowerOffsets for OffsetLowering {
             lowered.map_err(|error| format!("cannot lower the offsets in {OFFSETS_TOPIC}-{journal} yet: {error}"))
         })
     }
+}
+
+/// Lets the restore of a topic read the offsets of groups from a backup.
+pub(crate) fn decode_offset(key: &[u8], value: Option<&[u8]>) -> Result<Option<OffsetRecord>, String> {
+    let stored = StoredOffset::decode(key, value).map_err(|error| error.to_string())?;
+    Ok(stored.map(|StoredOffset { group, topic, partition, value }| OffsetRecord { group, topic, partition, value }))
 }
 
 /// Lets a cut hold the commits of the transactions that this broker coordinates.

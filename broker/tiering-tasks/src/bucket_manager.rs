@@ -24,7 +24,7 @@ mod restores;
 mod snapshots;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use odradek_metadata::{BrokerSettings, BucketConflict, Image};
 use odradek_model::{
@@ -42,6 +42,7 @@ use tokio_util::sync::CancellationToken;
 use tracing::{info, warn};
 
 use self::deletions::{Pass, Track};
+pub use self::restores::groups::{DecodeOffset, OffsetRecord, RestoredGroups};
 use crate::backups::{RestoreProgress, RestoreSource};
 use crate::bucket::{Bucket, RemoteError};
 use crate::steps::Steps;
@@ -88,6 +89,8 @@ pub struct BackupStatus {
     pub restore: RestoreProgress,
     /// The earlier moments that can be restored.
     pub history: HistoryStatus,
+    /// The offsets of groups for the latest restore of a topic, once the search for them has ended.
+    pub restored_groups: Option<Arc<RestoredGroups>>,
     /// The topics that the latest cut in the bucket contains completely. `None` if that is unknown, or without backups.
     covered: Option<Arc<BTreeSet<TopicId>>>,
 }
@@ -143,6 +146,7 @@ pub struct BucketManager {
     parts: ManagerParts,
     progress: Mutex<Progress>,
     planted: Planted<PlantedBug>,
+    pub(crate) decode_offset: OnceLock<DecodeOffset>,
 }
 
 /// The conditions under which the bucket manager works.
@@ -177,6 +181,7 @@ struct Progress {
     restore: RestoreProgress,
     /// Describes the partitions that are being refilled.
     refills: Option<String>,
+    restored_groups: Option<Arc<RestoredGroups>>,
 }
 
 impl Progress {
@@ -216,7 +221,12 @@ enum ManagerError {
 impl BucketManager {
     /// Creates the bucket manager. It does nothing before [`Self::run`].
     pub fn new(parts: ManagerParts) -> Arc<Self> {
-        Arc::new(Self { parts, progress: Mutex::default(), planted: Planted::default() })
+        Arc::new(Self {
+            parts,
+            progress: Mutex::default(),
+            planted: Planted::default(),
+            decode_offset: OnceLock::new(),
+        })
     }
 
     /// Works until `stopping`, without waiting for requests in progress.
@@ -267,6 +277,7 @@ impl BucketManager {
             lagging: progress.lagging.clone(),
             restore: progress.restore.clone(),
             history: if is_enabled { self.history_status(&progress) } else { HistoryStatus::default() },
+            restored_groups: progress.restored_groups.clone(),
             covered: progress.covered.clone(),
         })
     }

@@ -36,7 +36,7 @@ mod test_platform;
 mod tiering;
 mod uploads;
 
-pub use bucket_manager::{BackupStatus, HistoryStatus};
+pub use bucket_manager::{BackupStatus, DecodeOffset, HistoryStatus, OffsetRecord, RestoredGroups};
 pub use context::Backlog;
 pub use format_check::find_other_format;
 pub use steps::{HoldCommits, LowerOffsets};

@@ -222,6 +222,11 @@ impl Tiering {
         self.steps.lowering.get_or_init(|| port);
     }
 
+    /// Lets the restore of a topic read the offsets of groups. To be called like [`Self::set_offset_lowering`].
+    pub fn set_offset_decoding(&self, port: crate::DecodeOffset) {
+        self.bucket_manager.decode_offset.get_or_init(|| port);
+    }
+
     /// Connects the transaction coordinators, which a cut needs. To be called like [`Self::set_offset_lowering`].
     pub fn set_commit_holding(&self, port: Arc<dyn HoldCommits>) {
         self.steps.commits.get_or_init(|| port);

@@ -15,7 +15,7 @@ use super::partition_change::raise_leader_epoch;
 use super::{CommandProgress, ControllerSettings, Decision, PlantedBug, kept_topics, refill};
 use crate::image::switched_state;
 use crate::records::TieredPartitionRecord;
-use crate::{Image, Record, RestoreOrigin, RestoreStage, TopicImage, TopicRestore};
+use crate::{Image, OriginalTopic, Record, RestoreOrigin, RestoreStage, TopicImage, TopicRestore};
 
 /// Maximum number of partitions in [`AlterBackup::Downloaded`] and [`AlterBackup::Refilled`]; further ones are ignored. Each
 /// results in two records of a few hundred bytes, so the batch stays below a mebibyte.
@@ -75,11 +75,24 @@ pub enum AlterBackup {
     /// Ends the restore of the cluster, which lets clients in. It is rejected while a partition is restoring, or a
     /// downloaded one has no leader.
     Finish,
+    /// Stores the snapshot from which a topic's past moment is restored. It is rejected if the topic could not be created.
+    ChooseSnapshot {
+        /// The id of the new topic, under which the bucket must not contain any object yet.
+        id: TopicId,
+        /// The number of the snapshot.
+        snapshot: u64,
+        /// The time of the snapshot's cut.
+        recovery_point_ms: Timestamp,
+        /// The topic in that cut.
+        original: OriginalTopic,
+    },
     /// Creates the topic of a topic's restore, after its objects were copied.
     CreateTopic {
         /// The id of the new topic.
         id: TopicId,
-        /// The kept states, without the objects that were given up.
+        /// The topic that was copied.
+        original: OriginalTopic,
+        /// Its states up to the cut, and without the objects that were given up.
         states: Vec<BucketState>,
         /// Descriptions of the offsets that were given up.
         losses: Vec<String>,
@@ -132,8 +145,12 @@ pub(super) fn decide(
             Ok(complete(partitions.flat_map(|(key, epoch)| refill::end(image, *key, *epoch)).collect()))
         }
         AlterBackup::Finish => cluster_restore::finish(image).map(complete),
-        AlterBackup::CreateTopic { id, states, losses, placement_seed } => {
-            kept_topics::create_topic(image, settings, *id, states, losses, *placement_seed).map(complete)
+        AlterBackup::ChooseSnapshot { id, snapshot, recovery_point_ms, original } => {
+            kept_topics::choose_snapshot(image, settings, *id, *snapshot, *recovery_point_ms, original).map(complete)
+        }
+        AlterBackup::CreateTopic { id, original, states, losses, placement_seed } => {
+            let copied = kept_topics::CopiedTopic { original, states, losses };
+            kept_topics::create_topic(image, settings, *id, copied, *placement_seed, now_ms).map(complete)
         }
         AlterBackup::FailTopic { id, reason } => Ok(complete(kept_topics::fail_restore(image, *id, reason, now_ms))),
     };

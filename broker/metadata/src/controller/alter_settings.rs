@@ -24,6 +24,7 @@ use odradek_model::{
 use thiserror::Error;
 
 use self::subscriptions::{SubscriptionSlots, alter_subscription};
+pub use self::topic_requests::TENANT_OPTION;
 use super::capacity::{CapacityError, Headroom};
 use super::internal_topics::{CLEANUP_POLICY, check_cleanup_policy};
 use super::partition_change::leave_elr;

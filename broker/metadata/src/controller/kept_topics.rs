@@ -1,15 +1,26 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Restores a deleted topic that is still kept, or releases it so that the bucket manager deletes its objects.
+//! Restores a topic from its kept states or from a cut, or releases a deleted topic so that the bucket manager deletes its objects.
 
 use bytes::Bytes;
-use odradek_model::{BucketState, MANAGED_TOPICS, METADATA_TOPIC, Timestamp, TopicId, TopicIdPartition};
+use odradek_model::{BucketState, MANAGED_TOPICS, METADATA_TOPIC, Timestamp, TopicId, TopicIdPartition, TopicName};
 
 use super::ControllerSettings;
 use super::capacity::Headroom;
 use super::partition_updates::MAX_CHANGES;
 use super::restored_partitions::{PartitionRestorer, RestoredPartition, needs_download, topic_records, try_batch};
-use crate::records::DeletedTieredTopicRecord;
-use crate::{DeletedTieredTopic, Image, Record, RestoreStage, TopicRestore};
+use crate::records::{DeletedTieredTopicRecord, LiftedRetention};
+use crate::{DeletedTieredTopic, Image, OriginalTopic, PastMoment, Record, RestoreStage, TopicRestore};
+
+/// The copy of a past moment gets -1 for these settings, since the old values could delete its records before a person has read them.
+const RETENTION_SETTINGS: [&str; 2] = ["retention.ms", "retention.bytes"];
+
+/// What the bucket manager has copied to the id of a new topic.
+#[derive(Clone, Copy)]
+pub(super) struct CopiedTopic<'a> {
+    pub(super) original: &'a OriginalTopic,
+    pub(super) states: &'a [BucketState],
+    pub(super) losses: &'a [String],
+}
 
 /// The records that release the topics which were deleted by a time, except one whose objects are being copied.
 pub(super) fn release(image: &Image, deleted_by_ms: Timestamp) -> impl Iterator<Item = Record> {
@@ -25,28 +36,63 @@ pub(super) fn release_record(id: TopicId, topic: &DeletedTieredTopic) -> Record 
     DeletedTieredTopicRecord { topic_id, deleted_ms: Some(topic.deleted_ms), ..Default::default() }.into()
 }
 
+fn running_restore(image: &Image, id: TopicId) -> Result<&TopicRestore, String> {
+    let restore = image.topic_restore().filter(|restore| restore.id == id && restore.stage != RestoreStage::Failed);
+    restore.ok_or_else(|| format!("the restore with the topic id {id} is no longer running"))
+}
+
+/// Stores the snapshot for the restore with the new id `id`. The first choice is final.
+pub(super) fn choose_snapshot(
+    image: &Image,
+    settings: &ControllerSettings,
+    id: TopicId,
+    snapshot: u64,
+    recovery_point_ms: Timestamp,
+    original: &OriginalTopic,
+) -> Result<Vec<Record>, String> {
+    let restore = running_restore(image, id)?;
+    let Some(moment) = restore.moment.clone().filter(|moment| moment.snapshot.is_none()) else { return Ok(Vec::new()) };
+    if !restore.client.may_restore(image, original.id, &original.account) {
+        return Err(format!(
+            "topic {} belonged to another account at that time; ask an administrator to restore it",
+            original.name
+        ));
+    }
+    let moment = Some(PastMoment { snapshot: Some(snapshot), recovery_point_ms, ..moment });
+    let restore = TopicRestore { deleted: original.id, moment, ..restore.clone() };
+    let trial = new_topic_records(image, settings, &restore, original, &original.content.states, 0)?;
+    let mut headroom = Headroom::new(image, settings).for_account(&restore.client.account);
+    headroom.take_for_topics(&trial).map_err(|error| error.to_string())?;
+    Ok(vec![restore.record()])
+}
+
 /// Creates the topic of the restore with the new id `id`, whose objects are copied.
 pub(super) fn create_topic(
     image: &Image,
     settings: &ControllerSettings,
     id: TopicId,
-    states: &[BucketState],
-    losses: &[String],
+    CopiedTopic { original, states, losses }: CopiedTopic<'_>,
     seed: u64,
+    now_ms: Timestamp,
 ) -> Result<Vec<Record>, String> {
-    let restore = image.topic_restore().filter(|restore| restore.id == id && restore.stage != RestoreStage::Failed);
-    let restore = restore.ok_or_else(|| format!("the restore with the topic id {id} is no longer running"))?;
+    let restore = running_restore(image, id)?;
     if restore.stage != RestoreStage::Copying {
         return Ok(Vec::new());
     }
-    let mut records = new_topic_records(image, settings, restore, states, seed)?;
-    Headroom::new(image, settings).take_for_topics(&records).map_err(|error| error.to_string())?;
+    if original.id != restore.deleted {
+        return Err(format!("the objects come from topic {} instead of {}", original.id, restore.deleted));
+    }
+    let old = &*original.content;
+    let [ms, bytes] = RETENTION_SETTINGS.map(|name| old.overrides.get(name).and_then(|text| text.trim().parse().ok()));
+    let lifted_retention = restore.moment.is_some().then_some(LiftedRetention { ms, bytes });
     let stage = if states.iter().any(needs_download) { RestoreStage::Downloading } else { RestoreStage::Done };
     let end = |state: &BucketState| (state.tiered_end(), state.objects.map_or(0, |objects| objects.head.created_ms));
-    let kept = image.deleted_tiered_topic(restore.deleted).and_then(|topic| topic.kept.as_ref());
-    let partitions = kept.map_or(0, |kept| kept.partitions as usize);
-    let ends = (0..partitions).map(|index| states.get(index).map_or((0, 0), end)).collect();
-    records.push(TopicRestore { stage, messages: losses.to_vec(), ends, ..restore.clone() }.record());
+    let ends = (0..old.partitions as usize).map(|index| states.get(index).map_or((0, 0), end)).collect();
+    let messages = losses.to_vec();
+    let restore = TopicRestore { stage, messages, ends, created_ms: now_ms, lifted_retention, ..restore.clone() };
+    let mut records = new_topic_records(image, settings, &restore, original, states, seed)?;
+    Headroom::new(image, settings).take_for_topics(&records).map_err(|error| error.to_string())?;
+    records.push(restore.record());
     Ok(records)
 }
 
@@ -55,14 +101,18 @@ pub(super) fn new_topic_records(
     image: &Image,
     settings: &ControllerSettings,
     restore: &TopicRestore,
+    original: &OriginalTopic,
     states: &[BucketState],
     seed: u64,
 ) -> Result<Vec<Record>, String> {
     check_allowed(image, restore)?;
-    let Some(DeletedTieredTopic { name, kept: Some(kept), account, .. }) = image.deleted_tiered_topic(restore.deleted)
-    else {
-        return Err(format!("the deleted topic with the id {} is no longer kept", restore.deleted));
-    };
+    let OriginalTopic { name, content: kept, .. } = original;
+    // A tenant pays for its own copies, or it could fill the allowance of any account whose topic it may read.
+    let account = if restore.client.is_tenant { &restore.client.account } else { &original.account };
+    let mut overrides = kept.overrides.clone();
+    if restore.moment.is_some() {
+        overrides.extend(RETENTION_SETTINGS.map(|name| (name.to_owned(), "-1".to_owned())));
+    }
     if states.len() != kept.states.len() {
         return Err(format!("topic {name} has {} tiered states, but {} were copied", kept.states.len(), states.len()));
     }
@@ -70,7 +120,7 @@ pub(super) fn new_topic_records(
         return Err(format!("topic {name} has more than {MAX_CHANGES} partitions; restore the whole cluster instead"));
     }
     let mut restorer = PartitionRestorer::new(image, settings, seed);
-    let mut records = topic_records(restore.id, &restore.name, account, &kept.overrides);
+    let mut records = topic_records(restore.id, &restore.name, account, &overrides);
     for partition in 0..kept.partitions {
         records.extend(restorer.records(&RestoredPartition {
             key: TopicIdPartition { topic: restore.id, partition },
@@ -84,7 +134,13 @@ pub(super) fn new_topic_records(
     Ok(records)
 }
 
-fn check_allowed(image: &Image, restore: &TopicRestore) -> Result<(), String> {
+/// Whether the brokers manage the topic with this name.
+pub(super) fn is_reserved(name: &TopicName) -> bool {
+    name.as_str() == METADATA_TOPIC || MANAGED_TOPICS.contains(&name.collision_form().as_str())
+}
+
+/// Checks everything that does not depend on the original topic.
+pub(super) fn check_allowed(image: &Image, restore: &TopicRestore) -> Result<(), String> {
     let TopicRestore { id, name, .. } = restore;
     if image.bucket_conflict().is_some() {
         return Err("there is a bucket conflict; `odradek tiered-storage status` shows how to continue".to_owned());
@@ -92,7 +148,7 @@ fn check_allowed(image: &Image, restore: &TopicRestore) -> Result<(), String> {
     if image.is_restoring() {
         return Err("the cluster is being restored; wait until that restore has ended".to_owned());
     }
-    if name.as_str() == METADATA_TOPIC || MANAGED_TOPICS.contains(&name.collision_form().as_str()) {
+    if is_reserved(name) {
         return Err(format!("the name {name} is reserved for an internal topic; choose another name"));
     }
     if let Some(existing) = image.colliding_topic(name) {
@@ -112,14 +168,15 @@ fn is_used(image: &Image, id: TopicId) -> bool {
 
 /// Gives up the restore with the new id `id`, unless its topic was created. The id is recorded as deleted, since the
 /// bucket manager needs that proof to delete the copies. The bucket manager must have checked that the id has no
-/// other objects.
+/// other objects. Nothing is checked or copied before the snapshot for a past moment is chosen, so the id stays unknown then.
 pub(super) fn fail_restore(image: &Image, id: TopicId, reason: &str, now_ms: Timestamp) -> Vec<Record> {
     let Some(restore) = image.topic_restore_in(RestoreStage::Copying).filter(|restore| restore.id == id) else {
         return Vec::new();
     };
     let mut records = vec![restore.failure_record(reason)];
-    if !is_used(image, id) {
-        let account = image.deleted_tiered_topic(restore.deleted).and_then(|source| source.account.name());
+    if !is_used(image, id) && restore.moment.as_ref().is_none_or(|moment| moment.snapshot.is_some()) {
+        let source = image.deleted_tiered_topic(restore.deleted).filter(|_| !restore.client.is_tenant);
+        let account = source.map_or(&restore.client.account, |source| &source.account).name();
         records.push(Record::from(DeletedTieredTopicRecord {
             topic_id: Bytes::copy_from_slice(id.0.as_bytes()),
             name: restore.name.to_string(),

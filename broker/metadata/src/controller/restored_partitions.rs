@@ -17,7 +17,7 @@ use crate::image::{FLUSH_EACH, FLUSH_MESSAGES};
 use crate::records::{PartitionRecord, TieredPartitionRecord, TopicRecord, TopicSettingRecord};
 use crate::{Image, Record};
 
-/// The part of a batch that stays free for the progress of the restore, whose record takes at most 37 KB.
+/// The part of a batch that stays free for the progress of the restore, whose record takes at most 38 KB.
 const PROGRESS_BYTES: usize = 40 << 10;
 
 /// The records of a topic and its settings. Throttled replicas are left out, since they refer to the old placement.

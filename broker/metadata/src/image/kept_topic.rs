@@ -1,13 +1,43 @@
 // SPDX-License-Identifier: Apache-2.0
 //! What the metadata keeps of a deleted topic, so that the topic can be restored from its objects.
 
-use bytes::Bytes;
-use odradek_model::{BucketState, LeaderEpoch, TopicId, TopicIdPartition, TopicOverrides};
+use std::sync::Arc;
 
-use super::TopicImage;
+use bytes::Bytes;
+use odradek_model::{Account, BucketState, LeaderEpoch, TopicId, TopicIdPartition, TopicName, TopicOverrides};
+
+use super::{Image, TopicImage};
 use crate::records::{KeptTopicRecord, Record, RecordBody, TieredPartitionRecord, TopicSettingRecord};
 
-/// A topic as it was at its deletion.
+/// The topic whose records a restore copies.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct OriginalTopic {
+    /// The id under which its objects are stored.
+    pub id: TopicId,
+    /// Its name.
+    pub name: TopicName,
+    /// The account that it was charged to.
+    pub account: Account,
+    /// Its settings and states.
+    pub content: Arc<KeptTopic>,
+}
+
+impl OriginalTopic {
+    /// The deleted topic with this id, if it is still kept.
+    pub fn kept(image: &Image, id: TopicId) -> Option<Self> {
+        let deleted = image.deleted_tiered_topic(id)?;
+        Some(Self { id, name: deleted.name.clone(), account: deleted.account.clone(), content: deleted.kept.clone()? })
+    }
+
+    /// The topic with this name in the metadata of a cut, if it has any partitions.
+    pub fn in_cut(cut: &Image, name: &TopicName) -> Option<Self> {
+        let topic = cut.topic(name.as_str())?;
+        let content = Arc::new(KeptTopic::from_topic(topic).ok()?);
+        Some(Self { id: topic.id, name: name.clone(), account: topic.account.clone(), content })
+    }
+}
+
+/// A topic as it was at its deletion, or in a cut.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct KeptTopic {
     /// The topic's own settings, as text.

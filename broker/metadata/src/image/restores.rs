@@ -1,15 +1,17 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The progress of the restore of the cluster, and of the latest restore of a deleted topic. It is part of the metadata so
+//! The progress of the restore of the cluster, and of the latest restore of a topic. It is part of the metadata so
 //! that a new controller continues where the previous one has stopped.
 
 use std::sync::Arc;
 
 use bytes::Bytes;
-use odradek_model::{BackupPhase, Offset, SnapshotName, Timestamp, TopicId, TopicIdPartition, TopicName};
+use odradek_model::{Account, BackupPhase, Offset, SnapshotName, Timestamp, TopicId, TopicIdPartition, TopicName};
 
 use super::apply::{inconsistent, uuid};
 use super::{ApplyError, Image};
-use crate::records::{ClusterRestoreRecord, Record, SnapshotNameRecord, TopicRestoreRecord};
+use crate::records::{
+    ClusterRestoreRecord, LiftedRetention, PastMomentRecord, Record, SnapshotNameRecord, TopicRestoreRecord,
+};
 
 /// Maximum number of messages of a restore, as many as a status shows. Together they take at most 20 KB.
 pub const MAX_RESTORE_MESSAGES: usize = 10;
@@ -104,12 +106,43 @@ pub fn begin_restore() -> Record {
     ClusterRestore { stage: RestoreStage::Copying, plan: None, loaded: 0, origin: RestoreOrigin::default() }.record()
 }
 
-/// The restore of a deleted topic.
+/// The moment in the backup's history from which a topic is restored.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct PastMoment {
+    /// The name that the original topic had then.
+    pub topic: TopicName,
+    /// The time that the client has asked for.
+    pub at_ms: Timestamp,
+    /// The number of the snapshot. It is stored before the first object is copied, so all controllers copy the same cut.
+    pub snapshot: Option<u64>,
+    /// The recovery point of that snapshot, or 0 before the choice.
+    pub recovery_point_ms: Timestamp,
+}
+
+/// The client that has asked for the restore of a topic.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct RestoreClient {
+    /// The account into whose allowance the new topic has to fit.
+    pub account: Account,
+    /// Whether ACLs limit the client, and it may not change them.
+    pub is_tenant: bool,
+}
+
+impl RestoreClient {
+    /// Whether the client may copy a topic, given that the ACLs let it read topics with this name. ACLs only know the name, which
+    /// may have passed from one tenant to another. So a tenant restores a deleted topic only if its own account has created it. The
+    /// common account is no exception, because the operator creates the topics of all tenants under it.
+    pub(crate) fn may_restore(&self, image: &Image, id: TopicId, owner: &Account) -> bool {
+        !self.is_tenant || *owner == self.account || image.topic_by_id(id).is_some()
+    }
+}
+
+/// The restore of a deleted topic, or of a topic as it was at a past moment.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct TopicRestore {
     /// The stage, which is never `Loading`: one batch creates the topic.
     pub stage: RestoreStage,
-    /// The id of the deleted topic.
+    /// The id of the original topic. For a past moment it is zero until the snapshot is chosen, and the topic may still exist.
     pub deleted: TopicId,
     /// The id of the new topic. The old id cannot return, since it proves to brokers that they may delete directories.
     pub id: TopicId,
@@ -122,6 +155,14 @@ pub struct TopicRestore {
     /// The restored end of each partition, with the upload time of its last restored object, or 0 without one. The metadata
     /// stores the first 1,000 when the topic is created.
     pub ends: Vec<(Offset, Timestamp)>,
+    /// The client that has asked for the restore.
+    pub client: RestoreClient,
+    /// `None` if the records come from the last upload of a deleted topic.
+    pub moment: Option<PastMoment>,
+    /// When the new topic was created, or 0 before that.
+    pub created_ms: Timestamp,
+    /// The original's retention, once the copy of a past moment has been created with an unlimited one.
+    pub lifted_retention: Option<LiftedRetention>,
 }
 
 impl TopicRestore {
@@ -137,6 +178,16 @@ impl TopicRestore {
             messages: first_messages(&self.messages),
             ends,
             uploaded_ms,
+            client: self.client.account.name().map(str::to_owned),
+            is_tenant: self.client.is_tenant,
+            moment: self.moment.as_ref().map(|moment| PastMomentRecord {
+                topic: moment.topic.to_string(),
+                at_ms: moment.at_ms,
+                snapshot: moment.snapshot,
+                recovery_point_ms: moment.recovery_point_ms,
+            }),
+            created_ms: self.created_ms,
+            lifted_retention: self.lifted_retention,
         })
     }
 
@@ -151,7 +202,7 @@ impl Image {
         self.cluster_restore.as_deref()
     }
 
-    /// The latest restore of a deleted topic, even if it has ended.
+    /// The latest restore of a topic, even if it has ended.
     pub fn topic_restore(&self) -> Option<&TopicRestore> {
         self.topic_restore.as_deref()
     }
@@ -220,14 +271,31 @@ impl Image {
         unknown: &Bytes,
     ) -> Result<(), ApplyError> {
         use RestoreStage::{Copying, Done, Downloading, Failed};
+        let parse_name = |name: &str| TopicName::new(name).map_err(|error| inconsistent(error.to_string()));
+        let moment = match &record.moment {
+            Some(PastMomentRecord { topic, at_ms, snapshot, recovery_point_ms }) => Some(PastMoment {
+                topic: parse_name(topic)?,
+                at_ms: *at_ms,
+                snapshot: *snapshot,
+                recovery_point_ms: *recovery_point_ms,
+            }),
+            None => None,
+        };
         self.topic_restore = Some(Arc::new(TopicRestore {
             stage: RestoreStage::decode(record.stage, [Copying, Downloading, Done, Failed])?,
             deleted: TopicId(uuid(&record.deleted)?),
             id: TopicId(uuid(&record.id)?),
-            name: TopicName::new(&record.name).map_err(|error| inconsistent(error.to_string()))?,
+            name: parse_name(&record.name)?,
             accepts_loss: record.accepts_loss,
             messages: first_messages(&record.messages),
             ends: record.ends.iter().copied().zip(record.uploaded_ms.iter().copied()).take(MAX_ENDS).collect(),
+            client: RestoreClient {
+                account: Account::from_name(record.client.as_deref()),
+                is_tenant: record.is_tenant,
+            },
+            moment,
+            created_ms: record.created_ms,
+            lifted_retention: record.lifted_retention,
         }));
         self.keep_unknown("TopicRestore", "", unknown);
         Ok(())

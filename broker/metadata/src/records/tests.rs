@@ -156,6 +156,11 @@ fn one_of_each() -> Vec<Record> {
             messages: vec!["m".into()],
             ends: vec![5],
             uploaded_ms: vec![6],
+            client: Some("c".into()),
+            is_tenant: true,
+            moment: Some(PastMomentRecord { topic: "o".into(), at_ms: 8, snapshot: Some(9), recovery_point_ms: 7 }),
+            created_ms: 10,
+            lifted_retention: Some(LiftedRetention { ms: Some(11), bytes: Some(12) }),
         }
         .into(),
     ]

@@ -93,8 +93,8 @@ pub(super) async fn alter(
         } else {
             changes.and_then(|changes| {
                 let resource = resource(resource_type, &resource_name)?;
-                let changes = ResourceChanges { resource, changes, replace_all };
-                deleted_topic_requests::authorize(&administrator.access, &changes)?;
+                let mut changes = ResourceChanges { resource, changes, replace_all };
+                deleted_topic_requests::authorize(&administrator.access, &mut changes)?;
                 Ok(changes)
             })
         });

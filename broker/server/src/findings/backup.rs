@@ -2,12 +2,16 @@
 //! Reports the state of the backup, the deleted topics that can be restored, and the progress of restores.
 use std::cmp::Reverse;
 
+use odradek_metadata::records::LiftedRetention;
 use odradek_metadata::{DeletedTieredTopic, Image, RestoreStage, TopicRestore};
 use odradek_model::{BucketState, DELETED_TOPIC_RETENTION, RETENTION_PAUSED, TopicId, TopicName};
 use odradek_security::acl::{Operation, ResourceType};
 use odradek_status_api::RestoreView;
 use odradek_tiering_tasks::backups::RestoreProgress;
-use odradek_wire::messages::{BackupReport, DeletedTopicReport, HistoryReport, TopicRestoreReport};
+use odradek_tiering_tasks::{BackupStatus, RestoredGroups};
+use odradek_wire::messages::{
+    BackupReport, DeletedTopicReport, HistoryReport, RestoredGroupReport, RestoredGroupsReport, TopicRestoreReport,
+};
 
 use super::signed;
 use crate::authorization::Access;
@@ -59,9 +63,7 @@ impl Broker {
         let visible_kept = kept.iter().filter(|(_, topic)| may_describe(access, &topic.name));
         let visible_kept = take_evenly(visible_kept, MAX_LISTED_TOPICS, |(_, topic)| topic.account.clone());
         let retention_ms = self.settings.current_number(&image, self.id, DELETED_TOPIC_RETENTION);
-        let restore = image
-            .topic_restore()
-            .map(|restore| self.topic_restore_report(&image, restore, status.restore.clone(), access));
+        let restore = image.topic_restore().map(|restore| self.topic_restore_report(&image, restore, &status, access));
         Some(BackupReport {
             is_reported: true,
             is_enabled: status.is_enabled,
@@ -90,11 +92,11 @@ impl Broker {
         &self,
         image: &Image,
         restore: &TopicRestore,
-        progress: RestoreProgress,
+        status: &BackupStatus,
         access: &Access,
     ) -> TopicRestoreReport {
         let has_ended = matches!(restore.stage, RestoreStage::Done | RestoreStage::Failed);
-        let progress = if has_ended { RestoreProgress::default() } else { progress };
+        let progress = if has_ended { RestoreProgress::default() } else { status.restore.clone() };
         let mut report = TopicRestoreReport {
             topic_id: restore.id.0,
             stage: restore.stage.name().into(),
@@ -105,8 +107,9 @@ impl Broker {
         // The messages can contain both the old and the new name.
         let source = image.deleted_tiered_topic(restore.deleted);
         // Once the deleted topic is forgotten, its ACLs can no longer be checked.
-        let may_see_source = match source {
-            Some(source) => may_describe(access, &source.name),
+        let source_name = restore.moment.as_ref().map(|moment| &moment.topic).or(source.map(|source| &source.name));
+        let may_see_source = match source_name {
+            Some(name) => may_describe(access, name),
             None => restore.messages.is_empty() || access.is_unlimited(),
         };
         if !may_see_source || !may_describe(access, &restore.name) {
@@ -114,6 +117,7 @@ impl Broker {
         }
         report.name = restore.name.as_str().into();
         report.deleted_ms = source.map_or(0, |source| source.deleted_ms);
+        report.recovery_point_ms = restore.moment.as_ref().map_or(0, |moment| moment.recovery_point_ms);
         if restore.stage == RestoreStage::Failed {
             report.problem = restore.messages.join("; ").into();
         } else {
@@ -122,6 +126,12 @@ impl Broker {
         }
         if restore.stage == RestoreStage::Done && self.is_recently_restored(restore.id) {
             (report.ends, report.uploaded_ms) = restore.ends.iter().copied().unzip();
+            if let Some(old) = restore.lifted_retention {
+                report.problem = describe_lifted_retention(&restore.name, old).into();
+            }
+            if let Some(groups) = status.restored_groups.as_ref().filter(|groups| groups.topic == restore.id) {
+                report.groups = groups_report(groups, access);
+            }
         }
         report
     }
@@ -132,6 +142,36 @@ impl Broker {
         let since = restored_at.filter(|(id, _)| *id == topic).map_or(now, |(_, since)| since);
         *restored_at = Some((topic, since));
         now.millis_since(since) < PARTITION_LISTING_MS
+    }
+}
+
+/// An unlimited retention fills the volumes in the end, so it is reported as the problem of a finished restore.
+fn describe_lifted_retention(topic: &TopicName, old: LiftedRetention) -> String {
+    let [ms, bytes] = [("retention.ms", old.ms), ("retention.bytes", old.bytes)]
+        .map(|(name, value)| value.map_or_else(|| format!("--unset {name}"), |value| format!("--set {name}={value}")));
+    let shown = |value: Option<i64>| value.map_or_else(|| "the brokers' default".to_owned(), |value| value.to_string());
+    // A name may begin with a hyphen.
+    let arguments =
+        if topic.starts_with('-') { format!("{ms} {bytes} -- {topic}") } else { format!("{topic} {ms} {bytes}") };
+    format!(
+        "The topic was created with unlimited retention, so that its records do not expire before you have read them. In the \
+         original, retention.ms was {}, and retention.bytes was {}. This command sets them again: \
+         `odradek topic alter {arguments}`",
+        shown(old.ms),
+        shown(old.bytes)
+    )
+}
+
+fn groups_report(found: &RestoredGroups, access: &Access) -> RestoredGroupsReport {
+    let visible =
+        found.offsets.iter().filter(|(group, _)| access.is_visible(Operation::Describe, ResourceType::Group, group));
+    RestoredGroupsReport {
+        is_reported: true,
+        problem: found.problem.clone().unwrap_or_default().into(),
+        recovery_point_ms: found.recovery_point_ms.unwrap_or(0),
+        groups: visible
+            .map(|(group, offsets)| RestoredGroupReport { group: (&**group).into(), offsets: offsets.clone() })
+            .collect(),
     }
 }
 

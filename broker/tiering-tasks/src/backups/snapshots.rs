@@ -112,6 +112,11 @@ impl SnapshotReader {
         }
     }
 
+    /// Whether the bucket still contains a snapshot with this number.
+    pub(crate) async fn contains(&self, number: u64) -> Result<bool, RemoteError> {
+        Ok(!self.list(Some(number)).await?.is_empty())
+    }
+
     /// Reads the headers of the newest snapshots.
     pub(crate) async fn describe_newest(&self, max_count: usize) -> Result<Vec<SnapshotInfo>, BackupError> {
         let listed = self.list(None).await?;

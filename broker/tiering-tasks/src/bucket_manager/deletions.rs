@@ -18,6 +18,7 @@ use tracing::{debug, warn};
 
 use super::orphans::{LiveChain, Verdict};
 use super::requests::{Listing, alter_backup_fully, execute};
+use super::restores::wait_for_old_snapshots;
 use super::snapshots::{Uploaded, list_and_check};
 use super::{BucketManager, ManagerError, Term};
 use crate::backups::parallel::in_parallel;
@@ -492,6 +493,9 @@ impl Round<'_> {
     /// Returns whether the objects are deleted. After its first failure a topic gets no retries for the rest of the round, since
     /// their back-offs would delay all other topics.
     async fn delete(&mut self, topic: Option<TopicId>, keys: &[String]) -> Result<bool, ManagerError> {
+        if topic.is_none() {
+            wait_for_old_snapshots(self.manager, self.evidence.snapshot.number).await;
+        }
         self.manager.check_term(self.term)?;
         let bucket = &self.manager.parts.bucket;
         let outcome = if self.failed_topics.contains(&topic) {

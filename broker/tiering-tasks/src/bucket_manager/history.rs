@@ -73,7 +73,7 @@ impl Keeper<'_> {
     async fn delete_unneeded(&mut self) -> Result<(), ManagerError> {
         let Some(kept) = self.choose().await? else { return Ok(()) };
         // No object goes before its snapshots, since a restore, the status and later rounds all trust a snapshot that exists.
-        self.delete_snapshots(&kept.expired).await?;
+        self.delete_snapshots(&kept).await?;
         let cut = |snapshot: AgedSnapshot| Arc::clone(&self.cuts[&snapshot.name]);
         let sparse: Vec<_> = kept.newest_sparse().into_iter().map(cut).collect();
         let passes = [
@@ -217,10 +217,11 @@ impl Keeper<'_> {
         decoded.transpose().map_err(|reason| unusable(&reason))
     }
 
-    async fn delete_snapshots(&self, expired: &[SnapshotName]) -> Result<(), ManagerError> {
+    async fn delete_snapshots(&self, kept: &KeptSnapshots) -> Result<(), ManagerError> {
         let bucket = &self.manager.parts.bucket;
-        for names in expired.chunks(BATCH_SNAPSHOTS) {
+        for names in kept.expired.chunks(BATCH_SNAPSHOTS) {
             let keys: Vec<_> = names.iter().copied().map(snapshot_key).collect();
+            super::restores::wait_for_old_snapshots(self.manager, kept.dense.name.number).await;
             self.manager.check_term(self.term)?;
             bucket.with_retries(|| bucket.delete(&keys)).await?;
             let history = &mut self.manager.progress.lock().history;

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Takes the restore of a cluster, or of a deleted topic, through its stages.
+//! Takes the restore of a cluster, or of a topic, through its stages.
 //!
 //! The metadata stores the stage, and all work of a stage can be repeated. So after an obstacle, or on a new controller, the
 //! stage simply starts over. A cluster passes three stages, and a topic the first and the last:
@@ -8,18 +8,22 @@
 //!    the copies. From then on it needs the source only to replace a damaged copy.
 //! 2. [`load`] commits the metadata of the plan.
 //! 3. `downloading` waits until all replicas have downloaded the backups, and lowers the offsets of groups.
+//!
+//! The restore of a topic at a past `moment` first chooses its snapshot. Once any restored topic exists, `groups` looks for the offsets.
 mod copying;
 mod downloading;
+pub(super) mod groups;
+mod moment;
 pub(super) mod refills;
 mod space;
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use odradek_metadata::{AlterBackup, CommandProgress, Image, RestoreStage};
+use odradek_metadata::{AlterBackup, CommandProgress, Image, RestoreStage, TopicRestore};
 use odradek_model::{SnapshotName, TopicId};
 use odradek_tiering::bucket_manager::max_snapshot_bytes;
-use odradek_tiering::keys::snapshot_key;
+use odradek_tiering::keys::{SNAPSHOT_PREFIX, snapshot_key};
 use tracing::{info, warn};
 
 use super::requests::{BackOff, alter_backup};
@@ -27,6 +31,7 @@ use super::snapshots::list_and_check;
 use super::{BucketManager, ManagerError, ManagerParts};
 use crate::backups::snapshots::SnapshotReader;
 use crate::backups::{BackupError, RestoreProgress};
+use crate::bucket::Bucket;
 
 /// The pause while a restore waits for brokers. Clients wait too, so it is short.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
@@ -44,6 +49,7 @@ enum Work {
     DownloadCluster,
     CopyTopic(TopicId),
     DownloadTopic(TopicId),
+    FindGroups(TopicId),
 }
 
 impl Work {
@@ -65,6 +71,11 @@ impl Work {
             RestoreStage::Loading | RestoreStage::Done | RestoreStage::Failed => None,
         }
     }
+
+    fn for_groups(image: &Image) -> Option<Self> {
+        let restore = image.topic_restore()?;
+        matches!(restore.stage, RestoreStage::Downloading | RestoreStage::Done).then_some(Self::FindGroups(restore.id))
+    }
 }
 
 impl From<BackupError> for ManagerError {
@@ -78,9 +89,27 @@ pub(super) async fn restore_cluster(manager: &BucketManager) {
     follow_metadata(manager, Work::for_cluster).await;
 }
 
-/// Restores each deleted topic that a person asks for. Never completes, and needs no timer while it is idle.
+/// Restores each topic that a person asks for. Never completes, and needs no timer while it is idle.
 pub(super) async fn restore_topics(manager: &BucketManager) {
-    follow_metadata(manager, Work::for_topic).await;
+    tokio::join!(biased; follow_metadata(manager, Work::for_topic), follow_metadata(manager, Work::for_groups));
+}
+
+/// Waits while the restore of a past moment may need a snapshot whose number is below `first_kept`. Snapshots are deleted before their
+/// objects, so a wait before their deletion keeps both.
+///
+/// The wait ends with the copy and the search for offsets. The copy fails at any lasting obstacle in the store except an outage, during
+/// which nothing could be deleted anyway.
+pub(super) async fn wait_for_old_snapshots(manager: &BucketManager, first_kept: u64) {
+    let needs_snapshot = |restore: &TopicRestore| {
+        let has_groups =
+            manager.progress.lock().restored_groups.as_ref().is_some_and(|found| found.topic == restore.id);
+        restore.stage != RestoreStage::Failed
+            && !has_groups
+            && restore.moment.as_ref().is_some_and(|moment| moment.snapshot.is_none_or(|number| number < first_kept))
+    };
+    while manager.parts.metadata.image().topic_restore().is_some_and(needs_snapshot) {
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
 }
 
 /// Does the work that the metadata asks for, and drops it as soon as the metadata asks for something else.
@@ -119,6 +148,11 @@ async fn repeat(manager: &BucketManager, work: Option<Work>) {
             Work::DownloadTopic(id) => {
                 Box::pin(downloading::commit_downloads(manager, Some(id), &mut down_since)).await.map(drop)
             }
+            Work::FindGroups(id) => {
+                let found = Box::pin(groups::find(manager, id)).await;
+                manager.progress.lock().restored_groups = Some(Arc::new(found));
+                return std::future::pending().await;
+            }
         };
         if let Err(error) = outcome {
             if show_problem(manager, Some(&error.to_string())) {
@@ -141,9 +175,7 @@ async fn load(manager: &BucketManager, plan: SnapshotName) -> Result<(), Manager
     let Some(size) = list_and_check(parts, Some(plan)).await?.wanted_size else {
         return Err(start_over(format!("{} is missing", parts.bucket.full_key(&snapshot_key(plan)))));
     };
-    let max_bytes = max_snapshot_bytes(&parts.metadata.image(), parts.id);
-    let reader = SnapshotReader { bucket: Arc::clone(&parts.bucket), max_bytes };
-    let records = match reader.read(plan, size).await {
+    let records = match own_snapshots(parts).read(plan, size).await {
         Err(BackupError::Unreadable(reason)) => return Err(start_over(reason)),
         snapshot => snapshot?.records().await?,
     };
@@ -155,6 +187,20 @@ async fn load(manager: &BucketManager, plan: SnapshotName) -> Result<(), Manager
             return Ok(());
         }
     }
+}
+
+fn own_snapshots(parts: &ManagerParts) -> SnapshotReader {
+    SnapshotReader {
+        bucket: Arc::clone(&parts.bucket),
+        max_bytes: max_snapshot_bytes(&parts.metadata.image(), parts.id),
+    }
+}
+
+/// Whether the store lists and returns a snapshot, which shows that it has no outage.
+async fn is_snapshot_readable(bucket: &Bucket) -> bool {
+    let Ok(page) = bucket.with_retries(|| bucket.list(SNAPSHOT_PREFIX, None)).await else { return false };
+    let Some(snapshot) = page.last() else { return false };
+    bucket.with_retries(|| bucket.get(&snapshot.key, 0..1)).await.is_ok()
 }
 
 /// Executes a command whose rejection is an obstacle like any other.

@@ -145,7 +145,7 @@ pub struct TopicRestoreReport {
     pub done: i64,
     /// All work of the stage, in the same unit.
     pub total: i64,
-    /// Why the restore has failed or makes no progress; otherwise empty.
+    /// Why the restore has failed or makes no progress. In the stage `Done`, a notice that the topic has an unlimited retention, or empty.
     pub problem: Text,
     /// Descriptions of at most ten ranges of offsets that were given up.
     pub losses: Vec<Text>,

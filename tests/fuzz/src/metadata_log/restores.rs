@@ -12,8 +12,8 @@ use odradek_metadata::records::{
 };
 use odradek_metadata::{
     AlterBackup, AlterSettings, BrokerSettingsScope, ClusterRestore, CommandProgress, ControllerSettings, Image,
-    Record, ResourceChanges, RestoreOrigin, RestoreRecords, RestoreStage, SettingOperation, SettingsResource,
-    TopicRestore, TypedCommand, decide, typed_reply,
+    OriginalTopic, Record, ResourceChanges, RestoreClient, RestoreOrigin, RestoreRecords, RestoreStage,
+    SettingOperation, SettingsResource, TopicRestore, TypedCommand, decide, typed_reply,
 };
 use odradek_model::{
     BackupPhase, BucketPhase, BucketState, LogStart, PURGE_TOPIC, RESTORE_TOPIC, SnapshotName, TRANSACTIONS_TOPIC,
@@ -26,7 +26,8 @@ use crate::edits::edit_text;
 const PLAN: SnapshotName = SnapshotName { number: 1, id: 1 };
 const KEPT_ID: TopicId = TopicId(Uuid::from_bytes([3; 16]));
 /// Each of these is accepted by a cluster with the [`backup_records`].
-const REQUESTS: [(&str, &str); 4] = [
+const REQUESTS: [(&str, &str); 5] = [
+    (RESTORE_TOPIC, "kept topic-4 04040404040404040404040404040404 at:1 tenant"),
     (RESTORE_TOPIC, "kept kept 04040404040404040404040404040404"),
     (RESTORE_TOPIC, "id:03030303030303030303030303030303 topic-4 04040404040404040404040404040404 accept-loss"),
     (PURGE_TOPIC, "kept"),
@@ -68,6 +69,10 @@ pub(super) fn backup_records(topic: TopicId) -> Vec<Record> {
             accepts_loss: true,
             messages: Vec::new(),
             ends: Vec::new(),
+            client: RestoreClient::default(),
+            moment: None,
+            created_ms: 1,
+            lifted_retention: None,
         }
         .record(),
     ]
@@ -111,9 +116,11 @@ pub(super) fn check_request(input: &mut Unstructured<'_>, before: &Image) -> Res
 
     let started = image.topic_restore().filter(|restore| restore.stage == RestoreStage::Copying);
     if let Some(id) = started.map(|restore| restore.id) {
-        let kept = before.deleted_tiered_topic(KEPT_ID).and_then(|topic| topic.kept.as_ref());
-        let states = kept.expect("the topic is kept").states.clone();
-        execute(&mut image, AlterBackup::CreateTopic { id, states, losses: Vec::new(), placement_seed: 1 })
+        let original = OriginalTopic::kept(before, KEPT_ID).expect("the topic is kept");
+        let states = original.content.states.clone();
+        let choice = AlterBackup::ChooseSnapshot { id, snapshot: 1, recovery_point_ms: 1, original: original.clone() };
+        execute(&mut image, choice).expect("the cut of an accepted restore can be chosen");
+        execute(&mut image, AlterBackup::CreateTopic { id, original, states, losses: Vec::new(), placement_seed: 1 })
             .expect("the topic of an accepted restore can be created");
         assert_eq!(topics(&image).len(), topics(before).len() + 1);
     }

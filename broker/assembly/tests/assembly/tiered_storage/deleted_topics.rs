@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The permissions for deleted topics, and what the controller reports about them.
+//! The restores of deleted topics and of past moments: their permissions, and what the controller reports about them.
 use anyhow::ensure;
 use odradek_harness::{TIMEOUT, eventually_async};
 use odradek_model::{PURGE_TOPIC, RESTORE_TOPIC};
@@ -8,8 +8,9 @@ use odradek_wire::messages::{
 };
 use odradek_wire::{ErrorCode, requests};
 
-use super::cluster::{ALL_TOPICS, TieredCluster};
-use crate::support::create;
+use super::cluster::{ALL_TOPICS, TIERED, TieredCluster};
+use super::restore::commit;
+use crate::support::{create, now_ms};
 
 const AUTHORIZER: [(&str, &str); 2] = [
     ("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer"),
@@ -139,4 +140,43 @@ async fn a_forwarded_deletion_uploads_the_last_records() {
     tiered.set(ConfigResourceType::Broker, "", &[(RESTORE_TOPIC, format!("t t {NEW_ID}").as_str())]).await;
     assert_eq!(tiered.until_backup(|report| report.topic_restore.stage == "Done").await.topic_restore.ends, [6]);
     tiered.cluster.kill_all().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_past_moment_aborts_its_open_transaction_and_reports_only_visible_groups() {
+    for settings in [&[][..], &[TIERED]] {
+        let mut tiered = TieredCluster::one_broker(&[ALL_TOPICS, AUTHORIZER].concat()).await;
+        tiered.create(&[0], settings).await;
+        tiered.write(0..2).await;
+        commit(&tiered, "ahead", 100).await;
+        commit(&tiered, "hidden", 1).await;
+        create_acls(&tiered, vec![AclCreation { resource_type: 3, ..acl(DENY, DESCRIBE, "hidden") }]).await;
+        let (transaction, later) = (tiered.init_transaction("open").await, tiered.init_transaction("later").await);
+        tiered.until_backed_up().await;
+        tiered.write_in(&transaction, 2).await;
+        // Only a cut that has noted the end of the open transaction waits for these offsets.
+        tiered.until_backup(|report| report.lagging.contains("offsets 2 to 3")).await;
+        let at_ms = now_ms();
+        // This transaction holds the next cut back, which could otherwise replace the first one before a snapshot.
+        tiered.write(4..6).await;
+        tiered.write_in(&later, 6).await;
+        tiered.end_transaction(&transaction, true).await;
+        tiered.until_backup(|report| report.lagging.contains("to 8;")).await;
+        tiered.end_transaction(&later, true).await;
+        tiered.until_backed_up().await;
+        let topics = vec![DeleteTopicState { name: Some("t".into()), ..DeleteTopicState::default() }];
+        let deletion = DeleteTopicsRequest { topics, timeout_ms: 30_000, ..DeleteTopicsRequest::default() };
+        assert_eq!(tiered.client().await.call(deletion).await.unwrap().responses[0].error_code, 0);
+
+        let request = format!("t t {NEW_ID} at:{at_ms}");
+        tiered.set(ConfigResourceType::Broker, "", &[(RESTORE_TOPIC, request.as_str())]).await;
+        let report = tiered.until_backup(|report| report.topic_restore.groups.is_reported).await.topic_restore;
+        let groups: Vec<_> = report.groups.groups.iter().map(|found| (&*found.group, &found.offsets[..])).collect();
+        assert_eq!((&report.ends[..], groups), (&[4][..], vec![("ahead", &[4][..])]), "{report:?}");
+        tiered.until_fetch_returns_records(0, 0).await;
+        // The marker that aborts the transaction has the offset 4.
+        tiered.write(5..7).await;
+        assert_eq!(tiered.consume(0, 0..7).await, [0, 1, 5, 6]);
+        tiered.cluster.kill_all().await;
+    }
 }

@@ -67,7 +67,7 @@ async fn read_batches(tiered: &TieredCluster, topic: &str) -> Bytes {
     .unwrap()
 }
 
-async fn commit(tiered: &TieredCluster, group: &str, committed_offset: i64) {
+pub(super) async fn commit(tiered: &TieredCluster, group: &str, committed_offset: i64) {
     let request = commit_request(group, [(0, committed_offset)], "");
     tiered
         .call_coordinator((GROUP_KEY, group), &request, 8, |response| response.topics[0].partitions[0].error_code)

@@ -1,9 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Checks the permissions for restoring or purging a deleted topic.
+//! Checks the permissions for restoring a topic, or for purging a deleted one.
 //!
 //! A restore copies records on behalf of the client, so the client must be allowed to copy them itself. The handler makes
 //! this check, which for a forwarded request runs on the controller's broker, with the identity of the original client.
-use odradek_metadata::{Image, ResourceChanges, SettingOperation};
+use odradek_metadata::{Image, ResourceChanges, SettingOperation, TENANT_OPTION};
 use odradek_model::{PURGE_TOPIC, RESTORE_TOPIC, TopicId, TopicName};
 use odradek_security::acl::{CLUSTER_NAME, Operation, ResourceType};
 use odradek_wire::ErrorCode;
@@ -13,10 +13,11 @@ use super::{invalid, truncated};
 use crate::api::ApiError;
 use crate::authorization::Access;
 
-/// Does nothing unless the changes contain such a request. The controller checks the rest of its value.
-pub(super) fn authorize(access: &Access, changes: &ResourceChanges) -> Result<(), ApiError> {
+/// Does nothing unless the changes contain such a request. The controller checks the rest of its value, and the owner of the
+/// topic if the request is marked as a tenant's.
+pub(super) fn authorize(access: &Access, changes: &mut ResourceChanges) -> Result<(), ApiError> {
     let Some((broker, _)) = access.limited_connection() else { return Ok(()) };
-    for (name, operation) in &changes.changes {
+    for (name, operation) in &mut changes.changes {
         let SettingOperation::Set(Some(value)) = operation else { continue };
         if name == PURGE_TOPIC {
             require(access, Operation::Delete, &deleted_name(&broker.image(), value.trim())?)?;
@@ -27,6 +28,9 @@ pub(super) fn authorize(access: &Access, changes: &ResourceChanges) -> Result<()
             require(access, Operation::Write, &target)?;
             if !access.is_visible(Operation::Create, ResourceType::Cluster, CLUSTER_NAME) {
                 require(access, Operation::Create, &target)?;
+            }
+            if !access.is_administrator() {
+                *value = format!("{value} {TENANT_OPTION}");
             }
         }
     }
@@ -52,6 +56,6 @@ fn require(access: &Access, operation: Operation, topic: &TopicName) -> Result<(
     if access.topic(operation, topic.as_str()) {
         return Ok(());
     }
-    let subject = if matches!(operation, Operation::Read | Operation::Delete) { "deleted" } else { "new" };
+    let subject = if matches!(operation, Operation::Read | Operation::Delete) { "original" } else { "new" };
     Err((ErrorCode::TopicAuthorizationFailed, format!("the client needs {operation:?} on the {subject} topic")))
 }

@@ -15,7 +15,7 @@ fn source_with_history(numbers: impl IntoIterator<Item = u64>) -> (Source, Vec<S
 
 fn upload(source: &Source, number: u64, cut_minute: Option<i64>) -> String {
     let (name, image) = (SnapshotName { number, id: 1 }, Arc::new(source.image.clone()));
-    let cut = cut_minute.map(|minute| Cut { time_ms: minute * MINUTE_MS, image, ends: [].into() });
+    let cut = cut_minute.map(|minute| Cut::new(minute * MINUTE_MS, image));
     let (key, created_ms) = (format!("old/{}", snapshot_key(name)), number as i64 * MINUTE_MS + 1000);
     source.store.insert(&key, encode_snapshot(&source.image, name, created_ms, true, cut.as_ref()));
     key

@@ -4,7 +4,8 @@ use std::sync::Arc;
 
 use odradek_metadata::records::{BrokerSettingRecord, TieredClusterRecord, TieredPartitionRecord};
 use odradek_metadata::{
-    AlterBackup, AlterBucket, Image, MAX_RESTORE_MESSAGE_CHARS, MAX_RESTORE_MESSAGES, Record, RestoreOrigin,
+    AlterBackup, AlterBucket, Image, MAX_RESTORE_MESSAGE_CHARS, MAX_RESTORE_MESSAGES, OriginalTopic, Record,
+    RestoreOrigin,
 };
 use odradek_model::{
     MANAGED_REPLICATION_FACTOR, MANAGED_TOPICS, RETENTION_PAUSED, SnapshotName, TopicDefaults, TopicId,
@@ -13,11 +14,11 @@ use odradek_model::{
 use odradek_platform::threads::on_blocking_thread;
 use odradek_tiering::PlantedBug;
 use odradek_tiering::bucket_manager::{Cut, encode_snapshot};
-use odradek_tiering::keys::{SNAPSHOT_PREFIX, snapshot_key, topic_prefix};
+use odradek_tiering::keys::{snapshot_key, topic_prefix};
 use tracing::{info, warn};
 
 use super::space::find_shortage;
-use super::{check_no_conflict, commit, show_problem, show_progress};
+use super::{check_no_conflict, commit, is_snapshot_readable, moment, show_problem, show_progress};
 use crate::backups::snapshots::Snapshot;
 use crate::backups::walk::{PartitionChain, Target, Transfer, Walk, WalkOutcome};
 use crate::backups::{Backup, Backups, RestoreChoice, format_time};
@@ -160,22 +161,36 @@ fn would_expire(plan: &Image, configured: &TopicDefaults, age_ms: i64) -> bool {
     })
 }
 
-/// Copies the objects of a deleted topic to the new id, and creates the topic. An obstacle that needs a person ends the
+/// Copies the objects of a topic to the new id, and creates the topic. An obstacle that needs a person ends the
 /// restore, so that it does not block the restores of other topics.
 pub(super) async fn copy_topic(manager: &BucketManager, id: TopicId) -> Result<(), ManagerError> {
     let parts = &manager.parts;
     let Some(restore) = parts.metadata.image().topic_restore().filter(|restore| restore.id == id).cloned() else {
         return Ok(());
     };
-    Box::pin(check_only_copies(parts, restore.deleted, id)).await?;
-    let deleted = parts.metadata.image().deleted_tiered_topic(restore.deleted).cloned();
-    let Some((name, kept)) = deleted.and_then(|deleted| Some((deleted.name, deleted.kept?))) else {
-        return fail_topic(manager, id, "the deleted topic is no longer kept").await;
+    let (original, ends) = if let Some(moment) = &restore.moment {
+        // The new id had no objects when the snapshot was chosen, so all its objects are copies, including the rewritten ones.
+        let outcome = match moment.snapshot {
+            None => Box::pin(moment::choose_snapshot(parts, id, moment)).await?.map(|()| None),
+            Some(_) => Box::pin(moment::read_topic(parts, moment)).await?.map(Some),
+        };
+        match outcome {
+            Ok(Some(found)) => (found.original, found.snapshot.ends),
+            Ok(None) => return Ok(()),
+            Err(reason) => return fail_topic(manager, id, &reason).await,
+        }
+    } else {
+        Box::pin(check_only_copies(parts, restore.deleted, id)).await?;
+        let Some(original) = OriginalTopic::kept(&parts.metadata.image(), restore.deleted) else {
+            return fail_topic(manager, id, "the deleted topic is no longer kept").await;
+        };
+        (original, BTreeMap::new())
     };
-    let mut chains = Vec::new();
+    let (kept, mut chains) = (&original.content, Vec::new());
     for (state, partition) in kept.states.iter().zip(0..) {
-        let key = TopicIdPartition { topic: restore.deleted, partition };
-        chains.push(PartitionChain { topic: name.clone(), key, state: Arc::new(*state), cut: None });
+        let key = TopicIdPartition { topic: original.id, partition };
+        let (topic, cut) = (original.name.clone(), ends.get(&key).copied());
+        chains.push(PartitionChain { topic, key, state: Arc::new(*state), cut });
     }
     let target = Target { bucket: &parts.bucket, transfer: Transfer::Rebind(id), accepts_loss: restore.accepts_loss };
     let replicas = vec![kept.replication_factor as usize; chains.len()];
@@ -206,23 +221,22 @@ pub(super) async fn copy_topic(manager: &BucketManager, id: TopicId) -> Result<(
             return fail_topic(manager, id, &describe_failed_walk(&error, "--accept-loss")).await;
         }
     };
+    if outcome.loss_count > 0
+        && let Some(moment) = &restore.moment
+        && let Some(reason) = moment::describe_expiry(parts, moment).await?
+    {
+        return fail_topic(manager, id, &reason).await;
+    }
     if outcome.loss_count > 0 && !target.accepts_loss {
         return fail_topic(manager, id, &describe_unaccepted_losses(&outcome, "--accept-loss")).await;
     }
     let states =
         chains.iter().map(|chain| outcome.shortened.get(&chain.key).copied().unwrap_or(*chain.state)).collect();
     let (losses, placement_seed) = (loss_messages(&outcome), parts.random.number());
-    match alter_backup(parts, AlterBackup::CreateTopic { id, states, losses, placement_seed }).await? {
+    match alter_backup(parts, AlterBackup::CreateTopic { id, original, states, losses, placement_seed }).await? {
         Ok(_) => Ok(()),
         Err(reason) => fail_topic(manager, id, &reason).await,
     }
-}
-
-/// Whether the store lists and returns a snapshot, which shows that it has no outage.
-async fn is_snapshot_readable(bucket: &Bucket) -> bool {
-    let Ok(page) = bucket.with_retries(|| bucket.list(SNAPSHOT_PREFIX, None)).await else { return false };
-    let Some(snapshot) = page.last() else { return false };
-    bucket.with_retries(|| bucket.get(&snapshot.key, 0..1)).await.is_ok()
 }
 
 /// Fails if the new id has other objects than the copies of earlier attempts. The restore then has to wait, since both its
@@ -253,7 +267,7 @@ async fn check_only_copies(parts: &ManagerParts, deleted: TopicId, id: TopicId) 
 }
 
 async fn fail_topic(manager: &BucketManager, id: TopicId, reason: &str) -> Result<(), ManagerError> {
-    warn!(topic_id = %id, reason, "the restore of a deleted topic has failed");
+    warn!(topic_id = %id, reason, "the restore of a topic has failed");
     commit(&manager.parts, AlterBackup::FailTopic { id, reason: truncate(reason) }).await.map(drop)
 }
 

@@ -34,11 +34,11 @@ impl Steps for Leaders {
         };
         let results = vec![result; keys.len()];
         let stable_offsets = vec![self.open_from.lock().unwrap_or(result); keys.len()];
-        Box::pin(std::future::ready(Ok(BackupStepResponse {
-            results,
-            stable_offsets,
-            ..BackupStepResponse::default()
-        })))
+        let mut response = BackupStepResponse { results, stable_offsets, ..BackupStepResponse::default() };
+        if kind == BackupStepRequest::DOWNLOADED {
+            response.broker_epoch = -1;
+        }
+        Box::pin(std::future::ready(Ok(response)))
     }
 }
 
@@ -177,6 +177,38 @@ async fn the_objects_of_the_last_cut_stay_until_there_is_a_newer_one() {
     test.commit(20, 30);
     test.run_for(4 * DELAY).await;
     assert_eq!(test.stored_bases(), [0, 10, 20, 30]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_moment_stays_in_the_bucket_while_a_restore_copies_it() {
+    use odradek_metadata::records::RegisterBrokerRecord;
+    use odradek_metadata::{
+        AlterBackup, AlterSettings, BrokerSettingsScope, ResourceChanges, RestoreStage, SettingOperation,
+        SettingsResource,
+    };
+    let mut test = Test::backup(30);
+    test.set_default(odradek_model::BACKUP_HISTORY, "0");
+    // The copy waits for this broker, which never answers with its epoch.
+    let (incarnation, directory_id) = (Bytes::from_static(&[1; 16]), Bytes::from_static(&[1; 16]));
+    test.apply(&[RegisterBrokerRecord { broker_epoch: 100, incarnation, directory_id, ..Default::default() }.into()]);
+    test.run_for(30).await;
+    let (id, now_ms) = (TopicId(test.manager.parts.random.uuid()), test.manager.parts.clock.now_ms());
+    let request = SettingOperation::Set(Some(format!("t copy {} at:{now_ms}", id.0.simple())));
+    let resources = vec![ResourceChanges {
+        resource: SettingsResource::Broker(BrokerSettingsScope::AllBrokers),
+        changes: vec![(odradek_model::RESTORE_TOPIC.to_owned(), request)],
+        replace_all: false,
+    }];
+    test.decide(&AlterSettings { resources, validate_only: false }.into());
+    test.commit(20, 30);
+    test.run_for(5 * DELAY).await;
+    let restore = test.image.topic_restore().unwrap();
+    assert_eq!((restore.stage, restore.deleted), (RestoreStage::Copying, test.key.topic), "{restore:?}");
+    assert!(test.is_stored(&test.chain[0]));
+
+    test.decide(&AlterBackup::FailTopic { id, reason: "given up".into() }.into());
+    test.run_for(5 * DELAY).await;
+    assert!(!test.is_stored(&test.chain[0]));
 }
 
 #[tokio::test(start_paused = true)]

@@ -7,7 +7,7 @@ use odradek_model::{OFFSETS_TOPIC, PARTITION_EPOCH_JUMP, PURGE_TOPIC, RESTORE_TO
 
 use super::*;
 use crate::records::{DeletedTieredTopicRecord, KeptTopicRecord, PartitionRecord, RecordBody, TopicRecord};
-use crate::{RestoreOrigin, RestoreStage, begin_restore};
+use crate::{OriginalTopic, RestoreOrigin, RestoreStage, TENANT_OPTION, begin_restore};
 
 const ON: AlterBackup = AlterBackup::Switch { is_enabled: true };
 const OFF: AlterBackup = AlterBackup::Switch { is_enabled: false };
@@ -41,6 +41,15 @@ fn with_one_broker(max_replicas: u32, max_metadata_bytes: u32) -> Cluster {
 
 fn load_command(source: &Cluster, plan: SnapshotName) -> AlterBackup {
     AlterBackup::Load { plan, records: RestoreRecords::new(&source.image).expect("a valid plan"), placement_seed: 0 }
+}
+
+fn choose_command(snapshot: u64, original: &OriginalTopic) -> AlterBackup {
+    AlterBackup::ChooseSnapshot { id: NEW_ID, snapshot, recovery_point_ms: 40, original: original.clone() }
+}
+
+fn copied_command(original: OriginalTopic) -> AlterBackup {
+    let states = original.content.states.clone();
+    AlterBackup::CreateTopic { id: NEW_ID, original, states, losses: Vec::new(), placement_seed: 0 }
 }
 
 impl Cluster {
@@ -90,8 +99,26 @@ impl Cluster {
     }
 
     fn create_command(&self, deleted: TopicId) -> AlterBackup {
-        let kept = self.image.deleted_tiered_topic(deleted).and_then(|topic| topic.kept.as_ref()).expect("kept");
-        AlterBackup::CreateTopic { id: NEW_ID, states: kept.states.clone(), losses: Vec::new(), placement_seed: 0 }
+        copied_command(OriginalTopic::kept(&self.image, deleted).expect("kept"))
+    }
+
+    /// Whether the controller accepts this request of the user, which the broker has marked as a tenant's.
+    fn accepts_from_tenant(&mut self, user: &str, request: &str) -> bool {
+        let resources = vec![ResourceChanges {
+            resource: SettingsResource::Broker(BrokerSettingsScope::AllBrokers),
+            changes: vec![(
+                RESTORE_TOPIC.to_owned(),
+                SettingOperation::Set(Some(format!("{request} {TENANT_OPTION}"))),
+            )],
+            replace_all: false,
+        }];
+        let command = ControllerCommand::from(AlterSettings { resources, validate_only: false });
+        self.takes_effect(command.for_account(Account::user(user)))
+    }
+
+    /// The topic `t` as a cut would contain it now.
+    fn cut_of_topic(&self) -> OriginalTopic {
+        OriginalTopic::in_cut(&self.image, &TopicName::new("t").unwrap()).expect("the topic exists")
     }
 
     fn topic_stage(&self) -> RestoreStage {
@@ -438,15 +465,76 @@ fn a_deleted_topic_returns_with_a_new_id() {
 }
 
 #[test]
+fn a_name_that_stands_for_two_deleted_topics_needs_an_id() {
+    let mut cluster = with_backup();
+    let first = cluster.delete_topic();
+    cluster.topic("t", &[&[1, 2, 3]], &[]);
+    assert!(cluster.takes_effect(ON) && cluster.commit(&cluster.uploaded_to(5)));
+    let second = cluster.delete_topic();
+    let error = cluster.request_restore("t t", NEW_ID).unwrap_err().to_string();
+    assert!([first, second].iter().all(|id| error.contains(&id.0.simple().to_string())), "{error}");
+    cluster.request_restore(&format!("id:{} t", first.0.simple()), NEW_ID).expect("the id is unambiguous");
+    assert!(cluster.takes_effect(cluster.create_command(first)));
+    assert_eq!(cluster.image.topic("t").unwrap().overrides["retention.ms"], "5");
+}
+
+#[test]
+fn a_past_moment_returns_from_the_first_chosen_snapshot_with_unlimited_retention() {
+    let mut cluster = with_backup();
+    let original = cluster.cut_of_topic();
+    assert!(cluster.commit(&cluster.uploaded_to(20)));
+    let request = |names: &str, at: &str| format!("{names} {} at:{at}", NEW_ID.0.simple());
+    let by_id = format!("id:{} copy", original.id.0.simple());
+    for (names, at) in [("t t", "50"), ("t copy", "noon"), (by_id.as_str(), "50"), ("__consumer_offsets copy", "50")] {
+        assert!(cluster.set_for_all(RESTORE_TOPIC, &request(names, at)).is_err(), "{names} at {at}");
+    }
+    for (at, is_accepted) in [("50", true), ("50", true), ("51", false)] {
+        assert_eq!(cluster.set_for_all(RESTORE_TOPIC, &request("t copy", at)).is_ok(), is_accepted, "{at}");
+    }
+    assert!(!cluster.takes_effect(copied_command(original.clone())));
+    assert!(cluster.takes_effect(choose_command(3, &original)) && !cluster.takes_effect(choose_command(4, &original)));
+    assert!(cluster.takes_effect(copied_command(original)));
+
+    let restore = cluster.image.topic_restore().unwrap();
+    assert_eq!((restore.moment.as_ref().unwrap().snapshot, restore.ends[0].0), (Some(3), 10));
+    assert_eq!(restore.lifted_retention.map(|old| (old.ms, old.bytes)), Some((Some(5), None)));
+    let overrides = &cluster.image.topic("copy").unwrap().overrides;
+    assert_eq!([&overrides["retention.ms"], &overrides["retention.bytes"]], ["-1", "-1"]);
+    assert_eq!(cluster.tiered().tiered_end(), 20);
+}
+
+#[test]
+fn a_tenant_restores_no_former_topic_of_another_account() {
+    let request = format!("t copy {}", NEW_ID.0.simple());
+    for (owner, is_deleted, is_allowed) in
+        [(Some("bob"), false, true), (Some("bob"), true, false), (None, true, false), (Some("alice"), true, true)]
+    {
+        let mut cluster = with_backup();
+        let original = OriginalTopic { account: Account::from_name(owner), ..cluster.cut_of_topic() };
+        if is_deleted {
+            cluster.delete_topic();
+            assert!(!cluster.accepts_from_tenant("alice", &request));
+            cluster.topic("t", &[&[1, 2, 3]], &[]);
+        }
+        assert!(cluster.accepts_from_tenant("alice", &format!("{request} at:50")));
+        assert_eq!(cluster.takes_effect(choose_command(3, &original)), is_allowed, "{owner:?}");
+        assert_eq!(cluster.takes_effect(copied_command(original)), is_allowed, "{owner:?}");
+        let account = cluster.image.topic("copy").map(|topic| topic.account.clone());
+        assert_eq!(account, is_allowed.then(|| Account::user("alice")));
+    }
+}
+
+#[test]
 fn the_stored_ends_are_those_after_the_losses() {
     let mut cluster = with_backup();
     let states = vec![cluster.tiered(), **cluster.image.bucket_state(cluster.key("t", 1)).unwrap()];
     assert!(cluster.commit(&cluster.uploaded_to(20)));
     cluster.grow_to(3);
-    cluster.delete_topic();
+    let deleted = cluster.delete_topic();
     cluster.request_restore("t t", NEW_ID).expect("the topic is kept");
     assert!(cluster.takes_effect(AlterBackup::CreateTopic {
         id: NEW_ID,
+        original: OriginalTopic::kept(&cluster.image, deleted).expect("kept"),
         states,
         losses: Vec::new(),
         placement_seed: 0
@@ -461,6 +549,7 @@ fn a_restore_has_to_fit_into_the_allowance_of_its_client() {
     let (mut cluster, account) = (with_one_broker(20, 0), Account::user("tenant"));
     cluster.topic("t", &[&[1]], &[]);
     assert!(cluster.takes_effect(ON) && cluster.commit(&cluster.uploaded_to(10)));
+    let original = cluster.cut_of_topic();
     cluster.delete_topic();
     for number in 1_000..1_020 {
         let (name, id) = (format!("t{number}"), TopicId(Uuid::from_u128(number)));
@@ -470,11 +559,19 @@ fn a_restore_has_to_fit_into_the_allowance_of_its_client() {
     }
     let resources = vec![ResourceChanges {
         resource: SettingsResource::Broker(BrokerSettingsScope::AllBrokers),
-        changes: vec![(RESTORE_TOPIC.to_owned(), SettingOperation::Set(Some(format!("t t {}", NEW_ID.0.simple()))))],
+        changes: vec![(RESTORE_TOPIC.to_owned(), SettingOperation::Set(Some(format!("t t {:032x}", 999))))],
         replace_all: false,
     }];
     let request = ControllerCommand::from(AlterSettings { resources, validate_only: false });
-    assert!(!cluster.takes_effect(request.clone().for_account(account)) && cluster.takes_effect(request));
+    assert!(!cluster.takes_effect(request.clone().for_account(account.clone())));
+
+    let moment = format!("t t {} at:50", NEW_ID.0.simple());
+    assert!(cluster.accepts_from_tenant("tenant", &moment));
+    assert!(!cluster.takes_effect(choose_command(3, &OriginalTopic { account, ..original })));
+    assert!(cluster.takes_effect(AlterBackup::FailTopic { id: NEW_ID, reason: "no allowance".into() }));
+    // The failed restore has not checked its id, so the bucket manager must not delete objects under it.
+    assert!(!cluster.image.is_deleted_tiered_topic(NEW_ID));
+    assert!(cluster.takes_effect(request));
 }
 
 #[test]

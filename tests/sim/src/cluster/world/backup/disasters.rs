@@ -230,7 +230,7 @@ impl World {
         self.await_brokers()?;
         // Late batches of the first transaction protocol identify their topic by its name, and would add records.
         let keeps_name = name != TRANSACTIONAL && self.sim.random.per_mille(500);
-        let names = format!("{name} {}", if keeps_name { name.as_str() } else { "restored" });
+        let names = format!("id:{} {}", deleted.0.simple(), if keeps_name { name.as_str() } else { "restored" });
         self.resume_faults(RESTORE_FAULTS_MS);
         self.request_restore(&names, id)?;
         if let Err(violation) = self.await_restore() {
@@ -250,7 +250,7 @@ impl World {
         self.verify_backup()
     }
 
-    /// `names` contains the name of the deleted topic, and the name of the new one.
+    /// `names` contains the id of the deleted topic, and the name of the new one.
     fn request_restore(&mut self, names: &str, id: TopicId) -> Result<(), Violation> {
         let request = format!("{names} {}", id.0.simple());
         self.retry(|world| {
