@@ -106,7 +106,7 @@ enum Command {
         #[arg(short, long)]
         yes: bool,
     },
-    /// Bring a deleted topic back from the bucket, up to its last upload.
+    /// Bring a deleted topic back from the bucket, or copy a topic as it was at a past moment.
     Restore(deleted::Restore),
     /// Give up a deleted topic before it expires. It leaves the bucket once no kept snapshot contains it.
     Purge(deleted::Purge),

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! `odradek topic restore`, `purge` and `list --deleted`: the commands for deleted topics that the bucket still contains.
+//! `odradek topic restore`, `purge` and `list --deleted`: the commands for deleted topics that the bucket still contains, and for the
+//! past moments of any topic.
 use std::fmt::Write as _;
 use std::time::{Duration, Instant};
 
@@ -7,41 +8,54 @@ use anyhow::{Result, bail, ensure};
 use clap::Args;
 use odradek_admin::deleted_topic::{self, DeletedTopics, HexId, RestoreState, RestoredTopic, Selection};
 use odradek_admin::overview::BackupHistory;
-use odradek_client::Client;
+use odradek_admin::position;
+use odradek_admin::restored_groups::RestoredGroups;
+use odradek_client::{Client, Position};
 use odradek_model::TopicName;
 use odradek_wire::messages::MetadataResponseTopic;
 use serde_json::json;
 
-use crate::output::{self, Output, count, escaped, or_dash, size, time};
+use crate::output::{self, Output, count, escaped, joined, or_dash, size, time};
 use crate::progress::Progress;
 
 /// Each poll sends a small request to every broker.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// How long a restore may go unreported. This allows for several elections of a controller.
 const REPORT_TIMEOUT: Duration = Duration::from_mins(1);
+/// The controller searches the offsets of groups for at most ten minutes.
+const GROUPS_TIMEOUT: Duration = Duration::from_mins(11);
 /// The controller reports at most this number of partitions of a restored topic.
 const MAX_REPORTED_PARTITIONS: usize = 1000;
 
 const RESTORE_EXAMPLES: &str = "\
 Examples:
   odradek topic restore invoices
-  odradek topic restore invoices --as invoices-old
+  odradek topic restore invoices --as invoices-old --with-offsets
 
 A cluster keeps the uploaded records of a deleted topic for a day, unless
-remote.log.deleted.topic.retention.ms says otherwise. The records return at their old offsets.";
+remote.log.deleted.topic.retention.ms says otherwise. The records return at their old offsets.
+
+With --at and --as, the new topic gets the records that a topic had at a past moment, even if that
+topic still exists. `odradek backup list` shows the moments. The new topic has unlimited retention.";
 
 #[derive(Debug, Args)]
 #[command(after_help = RESTORE_EXAMPLES)]
 pub(super) struct Restore {
-    /// Name of the deleted topic.
+    /// Name of the deleted topic, or with --at of any topic.
     #[arg(value_parser = TopicName::new)]
     topic: TopicName,
     /// Name of the restored topic; by default the old name.
     #[arg(long = "as", value_name = "NEW", value_parser = TopicName::new)]
     target: Option<TopicName>,
-    /// Id of the deleted topic, if several had this name; by default the latest deletion.
+    /// Id of the deleted topic. It is required if several had this name.
     #[arg(long)]
     id: Option<HexId>,
+    /// Restore the backup's last moment up to this time, such as 2026-08-01T12:00:00Z, or 15m for 15 minutes ago.
+    #[arg(long, value_name = "TIME", conflicts_with = "id", value_parser = parse_moment)]
+    at: Option<i64>,
+    /// Commit the offsets that groups had in the original topic for the restored one.
+    #[arg(long)]
+    with_offsets: bool,
     /// Continue without the records of missing or damaged objects.
     #[arg(long)]
     accept_loss: bool,
@@ -62,6 +76,18 @@ pub(super) struct Purge {
     /// Do not ask for a confirmation.
     #[arg(short, long)]
     yes: bool,
+}
+
+fn parse_moment(text: &str) -> Result<i64, &'static str> {
+    match position::parse(text) {
+        Ok(Position::Time(time_ms)) => Ok(time_ms),
+        _ => Err("expected a time such as 2026-08-01T12:00:00Z or @1785585600000, or a duration such as 15m"),
+    }
+}
+
+/// Includes the milliseconds, without which `--at` would choose the previous moment.
+fn format_moment(time_ms: i64) -> String {
+    jiff::Timestamp::from_millisecond(time_ms).map_or_else(|_| time_ms.to_string(), |time| format!("{time:.3}"))
 }
 
 pub(super) async fn list(client: &mut Client, output: Output) -> Result<()> {
@@ -102,12 +128,47 @@ pub(super) async fn print_kept(client: &mut Client, deleted: &[MetadataResponseT
 }
 
 pub(super) async fn restore(client: &mut Client, output: Output, arguments: Restore) -> Result<()> {
-    let Restore { topic: name, target, id, accept_loss, timeout } = arguments;
-    let target = target.unwrap_or_else(|| name.clone());
-    let id = deleted_topic::start_restore(client, &Selection { name, id }, &target, accept_loss).await?;
-    let restored = wait_for_restore(client, &target, id, Duration::from_millis(timeout.unsigned_abs())).await?;
+    let Restore { topic: name, target, id, at, with_offsets, accept_loss, timeout } = arguments;
+    let (target, timeout) = (target.unwrap_or_else(|| name.clone()), Duration::from_millis(timeout.unsigned_abs()));
+    let id = match at {
+        Some(at_ms) => deleted_topic::start_restore_at(client, &name, at_ms, &target, accept_loss).await?,
+        None => deleted_topic::start_restore(client, &Selection { name, id }, &target, accept_loss).await?,
+    };
+    let started = Instant::now();
+    let mut restored = wait_for_restore(client, &target, id, timeout).await?;
+    let mut found = wait_for_groups(client, id, timeout.saturating_sub(started.elapsed()).min(GROUPS_TIMEOUT)).await;
     client.await_partitions(&target, i32::try_from(restored.partitions.len().max(1))?).await;
-    output::print_result(output, &restored, restored_text)
+    if with_offsets {
+        for group in &mut found.groups {
+            group.commit(client).await;
+        }
+    }
+    let is_complete = found.problem.is_none() && found.groups.iter().all(|group| group.is_committed);
+    restored.group_offsets = Some(found);
+    output::print_result(output, &restored, restored_text)?;
+    ensure!(
+        is_complete || !with_offsets,
+        "topic {target} was restored, but not all offsets; set them with `odradek group reset`"
+    );
+    Ok(())
+}
+
+/// The topic is restored by now, so a failure here only becomes the problem of the result.
+async fn wait_for_groups(client: &mut Client, id: HexId, timeout: Duration) -> RestoredGroups {
+    let (started, mut reported) = (Instant::now(), Instant::now());
+    let problem = loop {
+        match deleted_topic::restore_state(client, id).await {
+            Ok(RestoreState::Done(RestoredTopic { group_offsets: Some(groups), .. })) => return groups,
+            Err(error) if reported.elapsed() >= REPORT_TIMEOUT => break error.to_string(),
+            Err(_) => {}
+            Ok(_) => reported = Instant::now(),
+        }
+        if started.elapsed() >= timeout {
+            break "the controller has not found them in time".to_owned();
+        }
+        tokio::time::sleep(POLL_INTERVAL).await;
+    };
+    RestoredGroups { problem: Some(problem), ..RestoredGroups::default() }
 }
 
 async fn wait_for_restore(
@@ -143,7 +204,12 @@ async fn wait_for_restore(
 }
 
 fn restored_text(topic: &RestoredTopic) -> String {
-    let extent = if topic.losses.is_empty() { "up to its last upload" } else { "with losses" };
+    let extent = match (topic.recovery_point_ms.map(format_moment), topic.losses.is_empty()) {
+        (Some(moment), true) => format!("as of {moment}"),
+        (Some(moment), false) => format!("as of {moment}, with losses"),
+        (None, true) => "up to its last upload".to_owned(),
+        (None, false) => "with losses".to_owned(),
+    };
     let mut text = format!("restored topic {} {extent}\n\n", topic.name);
     let rows = topic
         .partitions
@@ -153,14 +219,56 @@ fn restored_text(topic: &RestoredTopic) -> String {
     if !(1..MAX_REPORTED_PARTITIONS).contains(&topic.partitions.len()) {
         let _ = writeln!(text, "`odradek topic describe {}` shows the ends of all partitions.", topic.name);
     }
-    let deleted = topic.deleted_ms.map(|time_ms| format!(" at {}", time(time_ms))).unwrap_or_default();
-    let _ = writeln!(text, "\nRecords that were not uploaded before the deletion{deleted} are missing.");
-    text.push_str("The offsets of groups are missing too; set them with `odradek group reset`.\n");
+    if topic.recovery_point_ms.is_none() {
+        let deleted = topic.deleted_ms.map(|time_ms| format!(" at {}", time(time_ms))).unwrap_or_default();
+        let _ = writeln!(
+            text,
+            "\nThe last records before the deletion{deleted} can be missing if the store failed, or if producers were still writing."
+        );
+    } else if let Some(deleted) = topic.deleted_ms.map(time) {
+        let _ =
+            writeln!(text, "\nThe records come from the topic that had the name then, and was deleted at {deleted}.");
+    }
     if !topic.losses.is_empty() {
         text.push_str("\nSome uploaded records were given up, including:\n");
     }
     for loss in &topic.losses {
         let _ = writeln!(text, "  {}", escaped(loss));
+    }
+    if let Some(notice) = &topic.retention_notice {
+        let _ = writeln!(text, "\n{}", escaped(notice).replace(". ", ".\n"));
+    }
+    text.extend(topic.group_offsets.as_ref().map(groups_text));
+    text.push_str("The state of share groups (queues) does not return.\n");
+    text
+}
+
+fn groups_text(found: &RestoredGroups) -> String {
+    let moment = found.recovery_point_ms.map(|time_ms| format!(" at {}", time(time_ms))).unwrap_or_default();
+    let mut text = String::from("\n");
+    if !found.groups.is_empty() {
+        let rows = found.groups.iter().map(|row| {
+            [row.group.clone(), if row.is_committed { "yes" } else { "no" }.to_owned(), joined(&row.offsets)]
+        });
+        let table = output::table(["GROUP", "COMMITTED", "OFFSETS"], rows);
+        let _ = writeln!(text, "The groups had these offsets{moment}:\n\n{table}");
+    } else if found.problem.is_none() {
+        let _ = writeln!(text, "No group that you may describe had offsets{moment}.");
+    }
+    for group in found.groups.iter().filter(|group| !group.is_committed) {
+        let command = group.reset_request().command().to_string();
+        if let Some(error) = &group.error {
+            let _ =
+                writeln!(text, "The offsets of group {} were not committed: {}", escaped(&group.group), escaped(error));
+        }
+        let _ = writeln!(text, "To commit the offsets while the group has no members: {}", escaped(&command));
+    }
+    if let Some(problem) = &found.problem {
+        let _ = writeln!(
+            text,
+            "Offsets of groups may be missing: {}. Set them with `odradek group reset`.",
+            escaped(problem)
+        );
     }
     text
 }

@@ -274,7 +274,7 @@ fn a_deleted_topic_can_be_restored_until_it_is_purged() {
         "belongs to the deleted topic invoices",
     );
 
-    assert_has(&dev.ok(&["topic", "restore", "invoices"]), "The offsets of groups are missing");
+    assert_has(&dev.ok(&["topic", "restore", "invoices"]), "No group that you may describe had offsets");
     assert_has(&dev.error(&["topic", "restore", "invoices"]), "invoices");
     let restored = dev.json(&["topic", "restore", "invoices", "--id", id, "--as", "copy"]);
     assert_eq!(restored["partitions"][0]["endOffset"], 2);
@@ -286,6 +286,49 @@ fn a_deleted_topic_can_be_restored_until_it_is_purged() {
     for topic in ["invoices", "copy"] {
         assert_eq!(dev.ok(&["consume", topic, "--exit-at-end"]), "a\nb\n");
     }
+}
+
+#[test]
+fn a_past_moment_of_a_compacted_topic_returns_with_the_offsets_of_its_groups() {
+    let (dev, _bucket) = start_with_backup();
+    dev.ok(&["topic", "create", "prices", "--set=cleanup.policy=compact,delete", "--set=retention.ms=7200000"]);
+    let write_and_read = |records: &[u8]| {
+        dev.ok_with(&["produce", "prices", "--key-separator=:"], records);
+        dev.ok(&["consume", "prices", "--group=shop", "--exit-at-end"]);
+    };
+    write_and_read(b"a:1\n");
+    dev.ok_with(&["produce", "prices", "--key-separator=:"], b"b:2\n");
+    wait_for_backup(&dev);
+    let at_ms = now_ms();
+    let at = format!("--at=@{at_ms}");
+    // A cut notes its ends after its recovery point, so the next records have to wait for a later cut.
+    wait_for_backup(&dev);
+    write_and_read(b"b:wrong\n");
+    dev.ok(&["topic", "trim", "prices", "--before=end", "--yes"]);
+    wait_for_backup(&dev);
+
+    assert_has(&dev.error(&["topic", "restore", "prices", &at]), "--as");
+    for (topic, at, reason) in [
+        ("prices", "--at=7d", "the history does not reach back"),
+        ("unknown", at.as_str(), "does not contain the topic"),
+        ("clicks", at.as_str(), "did not protect the topic"),
+    ] {
+        assert_has(&dev.error(&["topic", "restore", topic, at, "--as=copy"]), reason);
+    }
+    let restored = dev.json(&["topic", "restore", "prices", &at, "--as=copy"]);
+    assert!(restored["recoveryPointMs"].as_i64().is_some_and(|time_ms| time_ms <= at_ms), "{restored}");
+    let offsets = json!([{"topic": "copy", "partition": 0, "offset": 1}]);
+    let group = json!({"group": "shop", "offsets": offsets, "isCommitted": false, "error": null});
+    assert_eq!(restored["groupOffsets"]["groups"], json!([group]));
+    assert_has(restored["retentionNotice"].as_str().unwrap(), "--set retention.ms=7200000 --unset retention.bytes");
+    assert_eq!(dev.ok(&["consume", "copy", "--exit-at-end"]), "1\n2\n");
+    let page = Console::of(&dev).get("/backup", NOTHING).body;
+    assert_has(&page, "odradek group reset shop --offsets copy:0=1");
+    assert_has(&page, "unlimited retention");
+
+    dev.ok(&["topic", "delete", "prices", "--yes"]);
+    assert_has(&dev.ok(&["topic", "restore", "prices", &at, "--with-offsets"]), "and was deleted at");
+    assert_eq!(dev.ok(&["consume", "prices", "--group=shop", "--exit-at-end"]), "2\n");
 }
 
 #[test]
@@ -301,7 +344,8 @@ fn a_redrive_continues_in_a_restored_dead_letter_topic_and_starts_again_in_a_new
     let delete_and_restore = || {
         wait_for_backup(&dev);
         dev.ok(&["topic", "delete", "dlq.t", "--yes"]);
-        dev.ok(&["topic", "restore", "dlq.t"]);
+        let deleted = dev.json(&["topic", "list", "--deleted"]);
+        dev.ok(&["topic", "restore", "dlq.t", "--id", deleted["topics"][0]["id"].as_str().unwrap()]);
     };
     fail_four_jobs(4);
     // The position passes the first letter, and the third one is sent ahead of it.
@@ -312,6 +356,7 @@ fn a_redrive_continues_in_a_restored_dead_letter_topic_and_starts_again_in_a_new
 
     delete_and_restore();
     assert_eq!(redrive("-n9"), 0);
+    assert_has(&dev.error(&["topic", "restore", "dlq.t", "--as=other"]), "2 deleted topics are named dlq.t");
     dev.ok(&["group", "reset", "q.redrive", "--to=beginning"]);
     assert_eq!(redrive("--dry-run"), 4);
 

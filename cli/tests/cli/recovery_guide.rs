@@ -15,6 +15,7 @@ const VERIFY: &str = "Verify a backup";
 const PAST_MOMENT: &str = "Restore a moment in the past";
 const DRILL: &str = "A monthly drill";
 const DELETED_TOPIC: &str = "Restore a deleted topic";
+const UNDO: &str = "Undo a wrong retention or a bad deployment";
 
 /// The blocks of commands below a heading. Their number is checked, so that a new block cannot stay untested.
 fn section<const N: usize>(heading: &str) -> Result<[Step; N]> {
@@ -85,7 +86,7 @@ fn a_cluster_returns_to_the_moment_before_a_trim() -> Result<()> {
 fn a_deleted_topic_is_restored_and_purged() -> Result<()> {
     let mut terminal = back_up()?;
     terminal.run("odradek topic delete orders --yes")?;
-    for step in section::<4>(DELETED_TOPIC)? {
+    for step in section::<3>(DELETED_TOPIC)? {
         run_step(&mut terminal, &step)?;
     }
     eventually(TIMEOUT, || {
@@ -93,9 +94,23 @@ fn a_deleted_topic_is_restored_and_purged() -> Result<()> {
         ensure!(deleted["count"] == 0, "the topic is still kept: {deleted}");
         Ok(())
     })?;
-    for arguments in ["orders --group billing", "orders-old"] {
-        assert_eq!(terminal.run(&format!("odradek consume {arguments} --exit-at-end"))?, "first\nsecond\n");
+    for (arguments, records) in [("orders --group billing", "second\n"), ("orders-old", "first\nsecond\n")] {
+        assert_eq!(terminal.run(&format!("odradek consume {arguments} --exit-at-end"))?, records);
     }
+    Ok(())
+}
+
+#[test]
+fn the_records_of_an_emptied_topic_are_recovered() -> Result<()> {
+    let mut terminal = back_up()?;
+    let time =
+        format!("@{}", run_for_json(&mut terminal, "odradek tiered-storage status")?["backup"]["recoveryPointMs"]);
+    terminal.run("odradek topic trim orders --before end --yes")?;
+    for mut step in section::<4>(UNDO)? {
+        step.commands = step.commands.replace("TIME", &time);
+        run_step(&mut terminal, &step)?;
+    }
+    assert_eq!(terminal.run("odradek consume orders-recovered --group billing --exit-at-end")?, "second\n");
     Ok(())
 }
 
@@ -106,7 +121,7 @@ fn all_other_commands_need_kubernetes() -> Result<()> {
     section::<1>("Save the Secrets")?;
     section::<2>("Restore a cluster")?;
     for step in read_steps(PAGE)? {
-        let is_tested = [LAPTOP, VERIFY, PAST_MOMENT, DRILL, DELETED_TOPIC].contains(&step.heading.as_str());
+        let is_tested = [LAPTOP, VERIFY, PAST_MOMENT, DRILL, DELETED_TOPIC, UNDO].contains(&step.heading.as_str());
         assert!(is_tested || step.commands.starts_with("kubectl "), "no test runs {step:?}");
     }
     Ok(())

@@ -12,6 +12,7 @@ use serde::{Deserialize, Serialize};
 use crate::acl::Operation;
 use crate::deleted_topic::{self, DeletedTopics, HexId, Selection};
 use crate::overview::{Backup, Survey};
+use crate::restored_groups::RestoredGroups;
 use crate::{Command, Error, rights};
 
 /// Everything that the active controller reports about the backup.
@@ -52,19 +53,27 @@ pub struct TopicRestore {
     pub losses: Vec<String>,
     /// The moment that was restored. Null if the records come from the last upload of a deleted topic.
     pub recovery_point_ms: Option<Timestamp>,
+    /// Sentences with the original's retention and the command that sets it, if the new topic has an unlimited retention instead.
+    pub retention_notice: Option<String>,
+    /// Where the groups were in the original. Null during the search, and from an hour after the restore on.
+    pub group_offsets: Option<RestoredGroups>,
 }
 
 impl TopicRestore {
     fn new(report: &TopicRestoreReport) -> Option<Self> {
+        let (message, is_done) =
+            ((!report.problem.is_empty()).then(|| report.problem.to_string()), report.stage == "Done");
         (!report.topic_id.is_nil()).then(|| Self {
             id: HexId(report.topic_id.as_u128()),
             name: (!report.name.is_empty()).then(|| report.name.to_string()),
             stage: report.stage.to_string(),
             done: report.done,
             total: report.total,
-            problem: (!report.problem.is_empty()).then(|| report.problem.to_string()),
+            problem: message.clone().filter(|_| !is_done),
             losses: report.losses.iter().map(String::from).collect(),
             recovery_point_ms: (report.recovery_point_ms > 0).then_some(report.recovery_point_ms),
+            retention_notice: message.filter(|_| is_done),
+            group_offsets: RestoredGroups::new(&report.name, &report.groups),
         })
     }
 }

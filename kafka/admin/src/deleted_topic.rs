@@ -1,11 +1,13 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Lists, restores and purges the deleted topics whose objects a cluster still keeps in its bucket.
+//! Lists, restores and purges the deleted topics whose objects a cluster still keeps in its bucket, and restores a topic as it was
+//! at a past moment.
 //!
 //! A restore or a purge is requested like a change of a cluster setting, which the controller executes without storing it.
 //! Apache Kafka would store such a setting and report success, so each operation begins by reading the controller's report.
 
 use std::cmp::Reverse;
 use std::fmt;
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::str::FromStr;
 
 use odradek_client::Client;
@@ -16,6 +18,7 @@ use serde::{Serialize, Serializer};
 
 use crate::error::Error;
 use crate::overview::{Backup, BackupHistory, Survey};
+use crate::restored_groups::RestoredGroups;
 
 /// Says when the objects of a purged topic leave the bucket.
 pub const PURGE_DELAY: &str = "Once no snapshot needs the objects, the cluster deletes them after one to two times \
@@ -79,7 +82,7 @@ pub struct DeletedTopic {
 /// Selects deleted topics.
 #[derive(Clone, Debug)]
 pub struct Selection {
-    /// Without an id, a restore takes the latest deletion with this name, and a purge takes all of them.
+    /// Without an id, a restore needs the only deletion with this name, and a purge takes all of them.
     pub name: TopicName,
     /// Selects one of several deletions with this name.
     pub id: Option<HexId>,
@@ -125,6 +128,24 @@ impl DeletedTopics {
             found => Ok(found),
         }
     }
+
+    /// The same as [`Self::find`], but a name must not stand for several topics.
+    fn find_only(&self, selection: &Selection) -> Result<Option<&DeletedTopic>, Error> {
+        let name = selection.name.as_str();
+        let named: Vec<_> = self.topics.iter().filter(|topic| topic.name == name).collect();
+        if selection.id.is_some() || named.len() <= 1 {
+            return self.find(selection);
+        }
+        let listed = named.iter().map(|topic| {
+            let time = jiff::Timestamp::from_second(topic.deleted_ms / 1000).unwrap_or_default();
+            format!("{} (deleted at {time}, {} bytes)", topic.id, topic.bytes)
+        });
+        Err(Error::Conflict(format!(
+            "{} deleted topics are named {name}; choose one with --id: {}",
+            named.len(),
+            listed.collect::<Vec<_>>().join(", ")
+        )))
+    }
 }
 
 /// The state of a topic's restore.
@@ -160,12 +181,18 @@ pub struct RestoredTopic {
     pub name: String,
     /// The id of the new topic.
     pub id: HexId,
-    /// When the original was deleted. Null if the cluster no longer keeps the original.
+    /// When the original was deleted. Null if it still exists, or if the cluster has forgotten it.
     pub deleted_ms: Option<Timestamp>,
     /// The first 1,000 partitions. The cluster lists them for an hour.
     pub partitions: Vec<RestoredPartition>,
     /// The first ten ranges of offsets that were given up because their objects are missing or damaged.
     pub losses: Vec<String>,
+    /// The moment that was restored. Null if the records come from the last upload of a deleted topic.
+    pub recovery_point_ms: Option<Timestamp>,
+    /// Sentences with the original's retention and the command that sets it, if the new topic has an unlimited retention instead.
+    pub retention_notice: Option<String>,
+    /// Where the groups were. Null while the controller is still searching.
+    pub group_offsets: Option<RestoredGroups>,
 }
 
 /// How far a partition was restored.
@@ -197,6 +224,9 @@ impl RestoreState {
                 deleted_ms: (report.deleted_ms > 0).then_some(report.deleted_ms),
                 partitions: report.ends.iter().copied().enumerate().map(partition).collect(),
                 losses,
+                recovery_point_ms: (report.recovery_point_ms > 0).then_some(report.recovery_point_ms),
+                retention_notice: problem,
+                group_offsets: RestoredGroups::new(&report.name, &report.groups),
             }),
             "Failed" => Self::Failed(problem.unwrap_or_default()),
             stage => {
@@ -220,7 +250,8 @@ pub async fn list(client: &mut Client) -> Result<DeletedTopics, Error> {
 /// Create and Write on the new one.
 ///
 /// # Errors
-/// Fails if the topic is not kept, or if the controller rejects the request, for example because the name is in use.
+/// Fails if the topic is not kept, if its name stands for several topics, or if the controller rejects the request, for example because
+/// the new name is in use.
 pub async fn start_restore(
     client: &mut Client,
     source: &Selection,
@@ -228,22 +259,49 @@ pub async fn start_restore(
     accepts_loss: bool,
 ) -> Result<HexId, Error> {
     let report = Survey::new(client).backup_report().await?;
-    let deleted_ms = DeletedTopics::new(&report).find(source)?.map(|topic| topic.deleted_ms);
+    let deleted_ms = DeletedTopics::new(&report).find_only(source)?.map(|topic| topic.deleted_ms);
     let latest = &report.topic_restore;
-    let is_same = latest.name == target.as_str() && Some(latest.deleted_ms) == deleted_ms;
+    let is_same =
+        latest.name == target.as_str() && Some(latest.deleted_ms) == deleted_ms && latest.recovery_point_ms == 0;
     if is_same && matches!(RestoreState::new(latest), RestoreState::Running { .. }) {
         return Ok(HexId(latest.topic_id.as_u128()));
     }
-    // The client chooses the id, so that the controller recognises a repeated request.
+    let (id, flag) = (random_id()?, if accepts_loss { " accept-loss" } else { "" });
+    client.set_cluster_setting(RESTORE_TOPIC, &format!("{} {target} {id}{flag}", source.argument())).await?;
+    Ok(id)
+}
+
+/// The same as [`start_restore`] for the topic that had the name `source` in the backup's last moment up to `at_ms`.
+///
+/// # Errors
+/// Fails if the controller rejects the request. If the backup lacks that moment or that topic, the restore itself fails.
+pub async fn start_restore_at(
+    client: &mut Client,
+    source: &TopicName,
+    at_ms: Timestamp,
+    target: &TopicName,
+    accepts_loss: bool,
+) -> Result<HexId, Error> {
+    let latest = Survey::new(client).backup_report().await?.topic_restore;
+    // The report names neither the source nor the requested time, so the last bits of the id identify the request.
+    let mark = BuildHasherDefault::<DefaultHasher>::default().hash_one((source.as_str(), at_ms)) as u32;
+    let is_same = latest.name == target.as_str() && latest.topic_id.as_u128() as u32 == mark;
+    if is_same && matches!(RestoreState::new(&latest), RestoreState::Running { .. }) {
+        return Ok(HexId(latest.topic_id.as_u128()));
+    }
+    let id = HexId((random_id()?.0 & !u128::from(u32::MAX)) | u128::from(mark));
+    let flag = if accepts_loss { " accept-loss" } else { "" };
+    client.set_cluster_setting(RESTORE_TOPIC, &format!("{source} {target} {id}{flag} at:{at_ms}")).await?;
+    Ok(id)
+}
+
+/// The client chooses the id of the new topic, so that the controller recognises a repeated request.
+fn random_id() -> Result<HexId, Error> {
     let mut random = [0; 16];
     getrandom::fill(&mut random)
         .map_err(|error| Error::Conflict(format!("the system has no random numbers for a topic id: {error}")))?;
     // Without its first bit, the id cannot begin with a hyphen in Kafka's text form, which tools would take for an option.
-    let id = HexId(u128::from_be_bytes(random) >> 1);
-    let flag = if accepts_loss { " accept-loss" } else { "" };
-    let request = format!("{} {target} {id}{flag}", source.argument());
-    client.set_cluster_setting(RESTORE_TOPIC, &request).await?;
-    Ok(id)
+    Ok(HexId(u128::from_be_bytes(random) >> 1))
 }
 
 /// Reads the state of the restore that creates the topic with this id. Needs Describe on the cluster and on the topic.
@@ -302,6 +360,9 @@ mod tests {
         assert_eq!(list.find(&select("orders", None)).unwrap().unwrap().deleted_ms, 2);
         assert_eq!(list.find(&select("orders", Some(HexId(7)))).unwrap().unwrap().deleted_ms, 1);
         assert!(matches!(list.find(&select("audit", Some(HexId(7)))), Err(Error::Invalid { .. })));
+        let ambiguity = list.find_only(&select("orders", None)).unwrap_err().to_string();
+        assert!(ambiguity.contains("--id") && ambiguity.contains(&HexId(7).to_string()), "{ambiguity}");
+        assert!(list.find_only(&select("orders", Some(HexId(7)))).is_ok());
         assert!(matches!(list.find(&select("audit", None)), Err(Error::Conflict(_))));
         list.count += 1;
         assert!(list.find(&select("audit", None)).unwrap().is_none());

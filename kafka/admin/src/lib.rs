@@ -32,6 +32,7 @@ pub mod records;
 pub mod recoverability;
 pub mod redrive;
 pub mod reset;
+pub mod restored_groups;
 pub mod retention;
 pub mod rights;
 pub mod settings;

@@ -7,6 +7,7 @@ use odradek_admin::acl::Operation as Right;
 use odradek_admin::backup::{self, BackupStatus, TopicRestore};
 use odradek_admin::deleted_topic::{DeletedTopic, DeletedTopics};
 use odradek_admin::overview::{Backup, BackupHistory, Survey};
+use odradek_admin::restored_groups::RestoredGroups;
 
 use crate::html::{Column, Table, Tone, ago, command, empty_state, facts, link, live, message, notice, section};
 use crate::html::{status, time};
@@ -173,6 +174,8 @@ fn latest_restore(restore: &TopicRestore) -> Markup {
             @else { "up to the last upload of the deleted topic" }
         };
         entries.push(("Records", extent));
+        entries.extend(restore.retention_notice.as_ref().map(|notice| ("Retention", message(notice))));
+        entries.extend(restore.group_offsets.as_ref().map(|found| ("Offsets of groups", group_offsets(found))));
         entries
             .push(("Next step", "Check the offsets of the topic's groups before you start their consumers.".render()));
     }
@@ -180,6 +183,17 @@ fn latest_restore(restore: &TopicRestore) -> Markup {
         entries.push(("Losses include", html! { @for loss in &restore.losses { p { (loss) } } }));
     }
     facts(entries)
+}
+
+fn group_offsets(found: &RestoredGroups) -> Markup {
+    html! {
+        @if let Some(time_ms) = found.recovery_point_ms.filter(|_| !found.groups.is_empty()) {
+            p { "These commands commit the offsets that the groups had at " (time(time_ms)) ":" }
+        }
+        @for group in &found.groups { p { code { (group.reset_request().command().to_string()) } } }
+        @if let Some(problem) = &found.problem { p { "Groups may be missing: " (problem) "." } }
+        @else if found.groups.is_empty() { "No group that this account may describe had offsets." }
+    }
 }
 
 #[cfg(test)]
@@ -200,6 +214,8 @@ mod tests {
             problem: None,
             losses: Vec::new(),
             recovery_point_ms: None,
+            retention_notice: None,
+            group_offsets: None,
         }
     }
 

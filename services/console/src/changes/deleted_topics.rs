@@ -95,7 +95,7 @@ async fn load_restore(client: &mut Client, input: &mut Input) -> Result<Context,
     let introduction = html! {
         p {
             "This creates a topic with the settings and the uploaded records of the deleted topic " strong { (name) } ". "
-            "Each record has its old offset. The console does not restore the offsets of groups."
+            "Each record has its old offset. The console then shows where the groups were, but does not commit these offsets."
         }
         @if is_in_use {
             (notice(Tone::Neutral, html! { "Another topic is now called " strong { (name) } ", so choose a new name." }))
