@@ -28,8 +28,8 @@ struct RestoredTopic {
 }
 
 impl ClusterMetadata for RestoredTopic {
-    fn topic(&self, _: &str) -> Option<(TopicId, i32)> {
-        Some((topic_id("1"), 1_000))
+    fn topic(&self, name: &str) -> Option<(TopicId, i32)> {
+        (name != "unknown").then(|| (topic_id("1"), 1_000))
     }
 
     fn topic_name(&self, _: TopicId) -> Option<&str> {
@@ -243,6 +243,23 @@ fn restored_groups_lose_their_members_durably_and_keep_their_offsets() {
     let retention_ms = GroupSettings::default().offsets_retention_ms;
     groups.tick(MonotonicTime(retention_ms - 1), RESTORED_AT + retention_ms - 1);
     assert_eq!((sizes(&groups), groups.offset_count()), (vec![0, 0], 2));
+}
+
+#[test]
+fn restored_streams_and_share_groups_have_no_members() {
+    let streams = super::streams_script::heartbeat(&BTreeMap::from([("member", "m"), ("instance", "static")]));
+    let share =
+        crate::ShareHeartbeat { topic_names: Some(vec!["unknown".into()]), ..super::share_groups::heartbeat("m", 0) };
+    for join in [GroupRequest::from(streams), share.into()] {
+        let mut log = Vec::new();
+        run(&mut replayed(&[], false), join, Some(&mut log), 5);
+        let mut groups = replayed(&log, true);
+        assert_eq!(sizes(&groups), [1]);
+        let response = run(&mut groups, LowerRestoredOffsets.into(), Some(&mut log), RESTORED_AT);
+        assert!(matches!(response, GroupResponse::LowerOffsets(None)), "{response:?}");
+        groups.check();
+        assert_eq!((sizes(&groups), sizes(&replayed(&log, false))), (vec![0], vec![0]));
+    }
 }
 
 #[test]

@@ -215,7 +215,7 @@ impl World {
     }
 }
 
-fn heartbeat(member: &str, member_epoch: i32) -> ShareHeartbeat {
+pub(super) fn heartbeat(member: &str, member_epoch: i32) -> ShareHeartbeat {
     ShareHeartbeat {
         group_id: "g".into(),
         member_id: member.into(),
