@@ -191,14 +191,24 @@ impl Round<'_> {
             self.scan_bucket().await?;
         }
         Box::pin(self.report_suspects()).await;
-        let parts = &self.manager.parts;
+        let (parts, mut outcome) = (&self.manager.parts, Ok(()));
         for (key, generation) in std::mem::take(&mut self.broken_backups) {
             self.manager.check_term(self.term)?;
-            self.manager.progress.lock().note_lost_backup(&parts.metadata.image(), Some(key.topic));
+            let image = parts.metadata.image();
+            self.manager.progress.lock().note_lost_backup(&image, Some(key.topic));
+            if image.partition(key).is_some_and(|partition| partition.leader.is_none()) {
+                // The other objects may be the last copy of the records. The error makes the next round list them again.
+                outcome = Err(ManagerError::Other(format!(
+                    "the backup of {} has lost an object, and the partition has no leader that could upload it again; put \
+                     the object back, or start the partition's brokers",
+                    odradek_tiering::bucket_manager::partition_name(&image, key)
+                )));
+                continue;
+            }
             alter_backup_fully(parts, AlterBackup::Reset { key, generation, highest_listed: generation }).await?;
             warn!(topic_id = %key.topic, partition = key.partition, "backup has lost an object; starting over");
         }
-        Ok(())
+        outcome
     }
 
     /// Raises the alert for the suspects that the current chains still contain. A new upload of a backup would not bring the others back.

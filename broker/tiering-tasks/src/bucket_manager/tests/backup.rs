@@ -289,6 +289,23 @@ async fn a_lost_object_resets_the_backup_and_withdraws_the_recovery_point() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_lost_object_resets_a_backup_only_once_a_leader_can_upload_it_again() {
+    let mut test = Test::backup(30);
+    test.run_for(29).await;
+    let topic_id = Bytes::copy_from_slice(test.key.topic.0.as_bytes());
+    let (replicas, leader_epoch, partition_epoch) = (vec![0], 2, 2);
+    let leaderless =
+        PartitionRecord { topic_id, replicas, leader: -1, leader_epoch, partition_epoch, ..PartitionRecord::default() };
+    test.apply(&[leaderless.into()]);
+    test.store.remove(&test.path(&test.chain[1]));
+    test.run_for(3 * DELAY).await;
+    assert_eq!((test.state().tiered_end(), test.recovery_point()), (30, None));
+    test.elect(test.key, 3);
+    test.run_for(3 * DELAY).await;
+    assert_eq!(test.state().objects, None);
+}
+
+#[tokio::test(start_paused = true)]
 async fn an_emptied_store_restarts_idle_backups_and_withdraws_the_recovery_point() {
     for (removed, end) in [("c/snapshots/", 30), ("c/", 0)] {
         let mut test = Test::backup(30);
