@@ -5,7 +5,9 @@
 //! records, so every byte that is appended here has to follow from the backup alone. The progress is not stored: after a
 //! restart of the broker, the replica empties its log and begins again. This module must not read the bucket.
 //!
-//! In a *refill* after an unclean election, only the elected replica downloads, and only if its log ends below the backup.
+//! In a *refill* after an unclean election, only the elected replica downloads, and only if its log lacks records of the backup.
+//! That log may be the last copy of its records, and any object may turn out to be unreadable. So the replica appends to the log
+//! if it can, and otherwise empties the log only after it has read all objects once.
 
 use std::collections::BTreeSet;
 
@@ -37,6 +39,12 @@ pub struct DownloadedObject {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum DownloadStage {
     NotStarted,
+    /// The log ends at this offset, and its last batch has to be found in the backup.
+    Comparing(Offset),
+    /// The log is a prefix of the backup, and has been continued up to this offset.
+    Extending(Offset),
+    /// The log has to be replaced, and stays unchanged until all objects have been read. Those below this offset are intact.
+    Verifying(Offset),
     /// The log is about to restart, so the checkpoints must not promise any of its records.
     Restarting,
     /// The log contains the backup's records below this offset.
@@ -96,7 +104,8 @@ impl DownloadJob {
         }
         self.append(&batches, now_ms)?;
         if self.object.name != self.chain.head.name {
-            return Ok(DownloadStage::Appending(self.object.name.end));
+            let (end, is_extending) = (self.object.name.end, matches!(self.stage, DownloadStage::Extending(_)));
+            return Ok(if is_extending { DownloadStage::Extending(end) } else { DownloadStage::Appending(end) });
         }
         if self.log.log_end_offset() < self.chain.head.name.end {
             self.append(&self.empty_last_batch(), now_ms)?;
@@ -172,6 +181,14 @@ fn headers(batches: &[u8]) -> impl Iterator<Item = BatchHeader> {
     Batches::new(batches).map_while(Result::ok).map(|batch| batch.header)
 }
 
+/// Whether the object has a record at each offset from `from` on.
+fn has_all_records(object: &DownloadedObject, from: Offset) -> bool {
+    let end = headers(&object.batches).filter(|header| header.next_offset() > from).try_fold(from, |next, header| {
+        (header.base_offset == next && header.record_count > header.last_offset_delta).then_some(header.next_offset())
+    });
+    end == Some(object.name.end)
+}
+
 impl Partition {
     fn restoring_state(&self) -> Option<&BucketState> {
         self.backup.as_deref().filter(|state| state.phase == BackupPhase::Restoring)
@@ -183,26 +200,40 @@ impl Partition {
         self.restoring_state().is_some()
     }
 
-    /// Decides whether this replica, which is elected in `leader_epoch`, has to download the backup. It keeps a log that reaches
-    /// the backup's end, or that contains records from after the last upload. Repeating the call changes nothing. Requires that no
-    /// job has the log.
+    /// Decides whether this replica, which is elected in `leader_epoch`, has to download the backup. It keeps a log that contains
+    /// the backup's end, or records from after the last upload. Repeating the call changes nothing. Requires that no job has the log.
     pub fn begin_refill(&mut self, leader_epoch: LeaderEpoch) {
-        let objects = self.restoring_state().and_then(|state| state.objects);
-        let Some(TieredObjects { head, .. }) = objects.filter(|_| self.refill_epoch < Some(leader_epoch)) else {
-            return;
-        };
-        let log_end = self.log.log_end_offset();
-        let is_newer = self.log.epoch_at(log_end - 1).is_some_and(|epoch| epoch > head.name.leader_epoch);
-        let keeps_log = log_end >= head.name.end || is_newer;
+        let state = self.restoring_state().filter(|_| self.refill_epoch < Some(leader_epoch));
+        let Some((log_start, Some(chain))) = state.map(|state| (state.log_start.0, state.objects)) else { return };
+        let (log_end, head) = (self.log.log_end_offset(), chain.head);
         self.refill_epoch = Some(leader_epoch);
-        self.download = if keeps_log { DownloadStage::Complete } else { DownloadStage::NotStarted };
-        if !keeps_log {
-            let TopicPartition { topic, partition } = &self.id.topic_partition;
-            tracing::warn!(
-                %topic, partition, log_end, backup_end = head.name.end, uploaded_ms = head.created_ms,
-                "the elected replica lacks records; refilling it from the backup, and giving up all later records"
-            );
+        if self.supersedes_backup(&chain) {
+            self.download = DownloadStage::Complete;
+            return;
         }
+        self.download = if log_end <= log_start.max(self.local_start().0) {
+            DownloadStage::NotStarted
+        } else if log_end < head.name.end && !self.reader.is_damaged() && self.lost_log_end().is_none() {
+            DownloadStage::Comparing(log_end)
+        } else {
+            DownloadStage::Verifying(log_start)
+        };
+        let TopicPartition { topic, partition } = &self.id.topic_partition;
+        tracing::warn!(
+            %topic, partition, log_end, backup_end = head.name.end, uploaded_ms = head.created_ms,
+            "the elected replica lacks records; refilling it from the backup, and giving up all later records"
+        );
+    }
+
+    /// Whether the log is at least as advanced as the backup. Its length alone proves nothing, since a deposed leader may have
+    /// uncommitted records at the offsets of the uploaded ones.
+    fn supersedes_backup(&self, chain: &TieredObjects) -> bool {
+        let (log_end, head) = (self.log.log_end_offset(), chain.head.name);
+        let last_epoch = self.log.epoch_at(log_end - 1);
+        let diverges = chain.end_epoch >= 0
+            && last_epoch < Some(head.leader_epoch)
+            && self.log.epoch_at(head.end - 1).is_some_and(|epoch| epoch != chain.end_epoch);
+        last_epoch > Some(head.leader_epoch) || (log_end >= head.end && !diverges)
     }
 
     /// The leader epoch of the last [`Self::begin_refill`], to which [`Self::is_downloaded`] refers.
@@ -216,18 +247,22 @@ impl Partition {
         self.download == DownloadStage::Complete && self.closed.is_none()
     }
 
-    /// The offset whose object the replica needs next. `None` if it needs none.
+    /// The offset whose object the replica needs next. `None` if it needs none. In a refill, it may return to the log start.
     pub fn download_position(&self) -> Option<Offset> {
         let state = self.restoring_state().filter(|_| self.closed.is_none())?;
         match self.download {
             DownloadStage::NotStarted | DownloadStage::Restarting => Some(state.log_start.0),
-            DownloadStage::Appending(next) => Some(next),
+            DownloadStage::Comparing(log_end) => Some(log_end - 1),
+            DownloadStage::Extending(next) | DownloadStage::Verifying(next) | DownloadStage::Appending(next) => {
+                Some(next)
+            }
             DownloadStage::Complete => None,
         }
     }
 
     /// The next step that writes `object` to the log. An object that does not contain [`Self::download_position`] is ignored.
-    /// The first object replaces all records of the log, and the head completes the download.
+    /// The first object that is written replaces all records of the log, unless a refill continues the log. The head completes
+    /// the download.
     ///
     /// # Panics
     /// If another job has the log ([`Self::is_log_taken`]).
@@ -240,6 +275,10 @@ impl Partition {
         let Some((log_start, Some(chain))) = state.map(|state| (state.log_start.0, state.objects)) else {
             return DownloadStep::Done;
         };
+        if let Some(stage) = self.stage_without_write(object, log_start, &chain) {
+            self.download = stage;
+            return self.next_download_step(object);
+        }
         if self.download == DownloadStage::NotStarted {
             (self.download, self.lost_log_end) = (DownloadStage::Restarting, None);
             if self.log.log_end_offset() > 0 {
@@ -255,6 +294,30 @@ impl Partition {
         let log = self.log.take().expect("the caller waits for the running job");
         let (stage, refill_epoch, object, planted) = (self.download, self.refill_epoch, object.clone(), self.planted);
         DownloadStep::Run(Box::new(DownloadJob { log, stage, log_start, chain, refill_epoch, object, planted }))
+    }
+
+    /// The next stage, if a refill only has to look at `object`. Each result advances, so a refill passes no stage twice.
+    fn stage_without_write(
+        &self,
+        object: &DownloadedObject,
+        log_start: Offset,
+        chain: &TieredObjects,
+    ) -> Option<DownloadStage> {
+        match self.download {
+            DownloadStage::Comparing(log_end) => {
+                // As in replication, two logs are equal up to an offset that has the same leader epoch in both.
+                let last = headers(&object.batches).find(|header| header.next_offset() == log_end);
+                let is_prefix = last.is_some_and(|last| Some(last.partition_leader_epoch) == self.log.latest_epoch());
+                Some(if is_prefix { DownloadStage::Extending(log_end) } else { DownloadStage::Verifying(log_start) })
+            }
+            // A gap may hide the tombstone of a value that the log still contains, or the marker of one of its transactions.
+            DownloadStage::Extending(next) if !has_all_records(object, next) => {
+                Some(DownloadStage::Verifying(log_start))
+            }
+            DownloadStage::Verifying(_) if object.name == chain.head.name => Some(DownloadStage::NotStarted),
+            DownloadStage::Verifying(_) => Some(DownloadStage::Verifying(object.name.end)),
+            _ => None,
+        }
     }
 
     /// Takes the log back from a job. The effects have to be carried out even after an error.

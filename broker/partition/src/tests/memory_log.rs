@@ -372,6 +372,10 @@ impl MemoryLog {
         0
     }
 
+    pub fn is_damaged(&self) -> bool {
+        false
+    }
+
     pub fn snapshot(&self, _generation: u64) -> Self {
         self.clone()
     }

@@ -32,7 +32,7 @@ fn batch(base_offset: Offset, producer: Option<i64>) -> Bytes {
 struct Download {
     replicas: Replicas,
     state: BucketState,
-    objects: [DownloadedObject; 2],
+    objects: Vec<DownloadedObject>,
 }
 
 impl Download {
@@ -45,7 +45,7 @@ impl Download {
             batches: batches.concat().into(),
             aborted: vec![abort],
         };
-        let objects = [
+        let objects = vec![
             object(0, 8, &[batch(0, None), batch(2, None), batch(4, Some(2))]),
             object(8, 20, &[batch(10, Some(1)), batch(12, None)]),
         ];
@@ -186,6 +186,11 @@ fn a_refill_replaces_only_a_log_that_ends_below_the_backup() {
     test.write(0, 0);
     // The next election finds a part of the records, and the one after it finds all.
     test.replicas.on(0).begin_refill(9);
+    // The backup has gaps, so the log cannot be continued. It stays until each object has been read once.
+    for (position, object) in [(5, 0), (8, 1)] {
+        assert_eq!(test.replicas.on(0).download_position(), Some(position));
+        assert_eq!((test.write(0, object), test.replicas.end(0)), (0, 6));
+    }
     assert_eq!(test.replicas.on(0).download_position(), Some(0));
     test.write(0, 0);
     test.replicas.on(0).begin_refill(9);
@@ -194,6 +199,74 @@ fn a_refill_replaces_only_a_log_that_ends_below_the_backup() {
     assert!(test.replicas.on(0).is_downloaded() && test.replicas.on(0).refill_epoch() == Some(11));
     test.publish(BucketPhase::Backup(BackupPhase::Uploading));
     assert_eq!(test.replicas.batches(0)[6..], [(21, 9), (22, 9)], "the markers have the epoch of their election");
+}
+
+impl Download {
+    /// Replaces the backup with three objects without gaps, which end at 2, 4 and 6. The second one opens a transaction.
+    fn use_whole_objects(&mut self) {
+        self.objects = [(0, None), (2, Some(1)), (4, None)]
+            .map(|(base, producer)| DownloadedObject {
+                name: ObjectName { base, end: base + 2, ..self.objects[0].name },
+                batches: batch(base, producer),
+                aborted: Vec::new(),
+            })
+            .into();
+        let chain = self.state.objects.as_mut().expect("a chain");
+        (chain.head.name, chain.end_epoch) = (self.objects[2].name, SOURCE_EPOCH);
+        self.publish(BucketPhase::Backup(BackupPhase::Restoring));
+    }
+}
+
+#[test]
+fn a_refill_continues_a_prefix_of_the_backup_without_its_older_objects() {
+    let mut test = Download::new(0, false);
+    test.use_whole_objects();
+    for broker in 0..2 {
+        test.replicas.on(broker).begin_refill(7 + 2 * broker);
+        test.write(broker, 0);
+        test.write(broker, 1);
+    }
+    test.replicas.on(0).begin_refill(9);
+    assert_eq!((test.write(0, 1), test.replicas.on(0).download_position(), test.replicas.end(0)), (0, Some(4), 4));
+    for broker in 0..2 {
+        assert_eq!((test.write(broker, 2), test.replicas.on(broker).last_stable_offset()), (1, 7));
+        assert!(test.replicas.on(broker).is_downloaded());
+    }
+    assert_eq!(test.bytes(0), test.bytes(1));
+}
+
+#[test]
+fn a_refill_replaces_the_records_of_a_deposed_leader_however_many_they_are() {
+    for stale_objects in [1, 3] {
+        let mut test = Download::new(0, false);
+        test.use_whole_objects();
+        let objects = test.objects.clone();
+        for object in &mut test.objects {
+            let options =
+                BatchOptions { base_offset: object.name.base, partition_leader_epoch: 1, ..BatchOptions::default() };
+            let mut builder = BatchBuilder::new(options);
+            builder.append(NOW, None, None, &[]).append(NOW, None, None, &[]);
+            object.batches = builder.build();
+        }
+        test.replicas.on(0).begin_refill(7);
+        for object in 0..stale_objects {
+            test.write(0, object);
+        }
+        let stale = test.bytes(0);
+
+        test.objects = objects;
+        test.replicas.on(0).begin_refill(9);
+        for object in 0..3 {
+            assert_eq!((test.write(0, object), test.bytes(0)), (0, stale.clone()));
+        }
+        test.replicas.on(1).begin_refill(9);
+        for object in 0..3 {
+            test.write(0, object);
+            test.write(1, object);
+        }
+        assert!(test.replicas.on(0).is_downloaded());
+        assert_eq!(test.bytes(0), test.bytes(1));
+    }
 }
 
 #[test]

@@ -5,7 +5,7 @@
 //!
 //! The restore of a cluster may have copied an object without reading its batches. If the copy turns out to be unreadable, each
 //! attempt also tries the original, which a person may have put back meanwhile.
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -61,17 +61,28 @@ impl Downloads {
                 budget: Budget::new(context.memory_bytes / 2),
                 threads: ThreadPool::new("downloads", THREADS),
             });
+            // The scans go on beside the downloads, so that a long or failing download keeps no other partition offline.
+            let (mut running, mut keys) = (TaskSet::<TopicIdPartition>::default(), BTreeSet::new());
             while context.replicas.image().awaits_downloads() {
-                let mut running = TaskSet::<()>::default();
-                for pending in self.scan(&context.replicas) {
-                    if running.len() == MAX_REQUESTS {
-                        running.join_next().await.transpose().expect("no download panics");
-                    }
-                    running.spawn(Arc::clone(&downloader).download(pending));
+                while let Some(ended) = running.try_join_next() {
+                    keys.remove(&ended.expect("no download panics"));
                 }
-                running.join_all().await;
+                for pending in self.scan(&context.replicas, &keys) {
+                    if running.len() == MAX_REQUESTS
+                        && let Some(ended) = running.join_next().await
+                    {
+                        keys.remove(&ended.expect("no download panics"));
+                    }
+                    let (downloader, key) = (Arc::clone(&downloader), pending.0);
+                    keys.insert(key);
+                    running.spawn(async move {
+                        downloader.download(pending).await;
+                        key
+                    });
+                }
                 tokio::time::sleep(SCAN_INTERVAL).await;
             }
+            running.join_all().await;
             self.problems.lock().clear();
         }
     }
@@ -81,10 +92,10 @@ impl Downloads {
         self.problems.lock().values().next().cloned()
     }
 
-    /// Returns the replicas that have to download, and reports the first one that cannot. No download may be running.
-    fn scan(&self, replicas: &Replicas) -> Vec<PendingDownload> {
-        let (image, mut pending, mut problems) = (replicas.image(), Vec::new(), BTreeMap::new());
-        let mut failed = Vec::new();
+    /// Returns the replicas that have to download and are not `running`, and reports the first one that cannot.
+    fn scan(&self, replicas: &Replicas, running: &BTreeSet<TopicIdPartition>) -> Vec<PendingDownload> {
+        let (image, mut pending, mut offline) = (replicas.image(), Vec::new(), None);
+        let mut unfinished = running.clone();
         for topic in replicas.topics() {
             for (partition, replica) in (0..).zip(&topic.partitions) {
                 let key = TopicIdPartition { topic: topic.id, partition };
@@ -101,21 +112,23 @@ impl Downloads {
                         || (replica.refill_epoch() < refill_epoch && !replica.is_offline())
                 };
                 if replica.is_some_and(is_due) {
-                    pending.push((key, Arc::clone(state), refill_epoch));
-                    failed.extend(self.problems.lock().get(&key).map(|problem| (key, problem.clone())));
-                } else if problems.is_empty()
+                    if unfinished.insert(key) {
+                        pending.push((key, Arc::clone(state), refill_epoch));
+                    }
+                } else if offline.is_none()
                     && (replica.is_some_and(Replica::is_offline) || topic.offline.contains(&partition))
                 {
                     let problem = format!(
                         "cannot download {}-{partition}: its replica is offline; check the broker's log and its volume",
                         topic.name
                     );
-                    problems.insert(key, problem);
+                    offline = Some((key, problem));
                 }
             }
         }
-        problems.extend(failed);
-        *self.problems.lock() = problems;
+        let mut problems = self.problems.lock();
+        problems.retain(|key, _| unfinished.contains(key));
+        problems.extend(offline);
         pending
     }
 }
@@ -193,12 +206,16 @@ impl Downloader {
             ),
             error => format!("{error}; restore the object, or begin the restore again"),
         })?;
-        let (manager, replica) = (Arc::clone(&self.context.replica_manager), Arc::clone(replica));
+        let (manager, target, end) = (Arc::clone(&self.context.replica_manager), Arc::clone(replica), object.name.end);
         finished(self.threads.run(move || {
             let _permit = permit;
-            manager.write_downloaded(&replica, &object)
+            manager.write_downloaded(&target, &object)
         }))
-        .await
+        .await?;
+        if replica.download_position() != Some(end) {
+            reader.reset();
+        }
+        Ok(())
     }
 }
 

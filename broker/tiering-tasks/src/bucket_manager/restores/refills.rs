@@ -56,10 +56,15 @@ fn describe(image: &Image, problem: Option<&str>) -> Option<String> {
         0 => String::new(),
         count => format!(" Further partitions that are being refilled: {count}."),
     };
-    let problem = problem.map_or_else(String::new, |problem| format!(" The download fails on {problem}"));
+    let problem = problem.map_or_else(String::new, |problem| {
+        format!(
+            " As a last resort, remote.log.copy.disable=true gives up the backups and refills of all partitions of a topic. \
+             The download fails on {problem}"
+        )
+    });
     let text = format!(
         "Partition {topic}-{} is offline while it is refilled from its backup, which ends at offset {end}; later records are \
-         lost.{others} To give a topic's backup up instead, set its remote.log.copy.disable=true.{problem}",
+         lost.{others}{problem}",
         key.partition
     );
     Some(text.chars().take(MAX_PROBLEM_CHARS).collect())
