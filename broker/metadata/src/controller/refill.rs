@@ -2,7 +2,7 @@
 //! Refills a partition from its backup after the loss of its logs. Otherwise an empty leader would replace the backup.
 //!
 //! In a running cluster, a refill begins with an unclean election. The partition enters the phase `Restoring`, in which the elected
-//! replica downloads the backup if its own log ends below it. The other replicas keep their logs and follow afterwards, so a refill
+//! replica downloads the records of the backup that its own log lacks. The other replicas keep their logs and follow afterwards, so a refill
 //! waits for no broker but the leader.
 //!
 //! During a restore, no client has written to the partition, so the bucket has all of its records, and any replica may be elected.
@@ -23,7 +23,8 @@ use crate::{Doubt, Image, Record, TopicImage};
 pub(super) enum Permission {
     /// A person has requested the election, and has thereby given up the other replicas.
     Request,
-    /// The topic prefers availability. An intact replica then leads at once, without waiting for the store.
+    /// The topic prefers availability, or the controller needs no permission. An intact follower then leads at once, without
+    /// waiting for the store.
     Setting,
 }
 
@@ -47,7 +48,9 @@ fn begin(image: &Image, settings: &ControllerSettings, change: &Record, permissi
     let state = topic.bucket_state(key.partition).filter(|state| has_backup(state))?;
     let is_unclean = !old.isr.contains(&leader) && !old.elr.contains(&leader);
     let lacks_log = old.lost_logs.contains(&leader) || !old.original_replicas().any(|replica| replica == leader);
-    let is_needed = is_unclean && (lacks_log || permission == Permission::Request);
+    // An only replica is elected without anyone's decision, and the snapshot of its volume can look like a loss of power.
+    let may_be_old_copy = old.is_older_copy(leader) || old.replicas.len() == 1;
+    let is_needed = is_unclean && (lacks_log || may_be_old_copy || permission == Permission::Request);
     (is_needed && !topic.is_copy_disabled() && !image.is_restoring_topic(key.topic))
         .then(|| phase_record(key, state, BackupPhase::Restoring))
 }

@@ -383,6 +383,16 @@ fn an_automatic_election_refills_only_a_lost_or_a_new_replica() {
 }
 
 #[test]
+fn an_only_replica_is_refilled_after_it_may_have_lost_its_newest_records() {
+    for (boot_id, phase) in [("boot of 1", Uploading), ("another boot", Restoring)] {
+        let mut cluster = with_lost_leader(&[1], "false");
+        cluster.restart(1, |start| start.boot_id = boot_id.into());
+        cluster.set(1, BrokerState::Unfenced);
+        assert_eq!((cluster.tiered().phase, cluster.image.leaderless_count()), (Backup(phase), 0), "{boot_id}");
+    }
+}
+
+#[test]
 fn disabled_copying_ends_or_prevents_a_refill_even_during_a_conflict() {
     for is_early in [false, true] {
         let mut cluster = with_lost_leader(&[1, 2], "false");
