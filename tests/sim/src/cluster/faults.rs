@@ -4,6 +4,7 @@
 mod backup;
 mod damage;
 mod metadata_lag;
+mod only_volume;
 mod partial_store;
 mod restore;
 mod switches;

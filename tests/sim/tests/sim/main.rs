@@ -12,5 +12,6 @@ mod histories;
 mod model;
 mod queues;
 mod quorum;
+mod refills;
 mod registry;
 mod tiered;

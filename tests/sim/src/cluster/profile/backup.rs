@@ -14,6 +14,8 @@ pub struct BackupProfile {
     pub cluster_restores: usize,
     /// If set, the run ends with the deletion of a topic, whose restore is requested this much later.
     pub restores_topic_after_ms: Option<u64>,
+    /// Whether the only disaster is that a broker loses the only replicas of its partitions, which are then refilled.
+    pub refills: bool,
     /// Whether the store copies the objects of a cluster. Otherwise they pass through the controller.
     pub copies_within_store: bool,
     /// The chance per mille that a fault of a broker interrupts a stage of a restore.
@@ -81,6 +83,7 @@ impl Profile {
         let backup = BackupProfile {
             cluster_restores: 1,
             restores_topic_after_ms: None,
+            refills: false,
             copies_within_store: random.per_mille(500),
             interruptions: random.pick(&[200, 400, 700]),
             loses_power_afterwards,

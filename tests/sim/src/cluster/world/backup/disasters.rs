@@ -1,6 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 //! Destroys the cluster or deletes a topic in the middle of the faults, and restores it under further faults.
 
+mod refill;
+
 use std::sync::Arc;
 
 use odradek_disk::Outage;
@@ -36,6 +38,9 @@ impl World {
         self.backup.history.switched_topic = switches.then_some(TieredProfile::TOPIC);
         self.backup.has_queue_started = true;
         self.await_recovery_point()?;
+        if backup.refills {
+            return self.lose_records_and_refill();
+        }
         for _ in 0..backup.cluster_restores {
             self.work_until_disaster()?;
             let has_source_lost_offsets = self.backup.history.may_have_lost_offsets;
