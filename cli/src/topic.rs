@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 //! `odradek topic`: lists, describes, creates, changes, deletes and restores topics, and moves their replicas.
 mod deleted;
+mod election;
 mod moves;
 pub(crate) mod sizes;
 mod trim;
@@ -96,6 +97,8 @@ enum Command {
     /// Delete the records before an offset or a time.
     #[command(alias = "trim-prefix")]
     Trim(trim::Arguments),
+    /// Elect leaders for partitions whose complete replicas are lost, and give up their newest records.
+    ElectUnclean(election::Arguments),
     /// Delete topics and their records.
     #[command(after_help = "Example:\n  odradek topic delete orders returns --yes")]
     Delete {
@@ -180,6 +183,7 @@ async fn execute(client: &mut Client, output: Output, command: Command) -> anyho
         Command::Create(create) => self::create(client, output, create).await?,
         Command::Alter(alter) => self::alter(client, output, alter).await?,
         Command::Trim(arguments) => trim::run(client, output, arguments).await?,
+        Command::ElectUnclean(arguments) => Box::pin(election::run(client, output, arguments)).await?,
         Command::Delete { topics, yes } => delete(client, output, &topics, yes).await?,
         Command::Restore(arguments) => Box::pin(deleted::restore(client, output, arguments)).await?,
         Command::Purge(arguments) => Box::pin(deleted::purge(client, output, arguments)).await?,

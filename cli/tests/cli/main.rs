@@ -34,6 +34,7 @@ mod queues;
 mod records;
 mod recovery_guide;
 mod redrive;
+mod refill;
 mod registry;
 mod schemas;
 mod security;

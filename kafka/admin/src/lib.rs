@@ -17,6 +17,7 @@ mod byte_size;
 mod command;
 pub mod deleted_topic;
 mod duration;
+pub mod election;
 mod error;
 pub mod group;
 mod invisible;

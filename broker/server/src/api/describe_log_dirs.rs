@@ -103,8 +103,17 @@ fn partition(broker: &Broker, replica: &Replica) -> DescribeLogDirsPartition {
         // As in Kafka, the distance from the log end to the high watermark. Above 0 only on a lagging follower.
         offset_lag: (high_watermark - replica.log_end()).max(0),
         is_future_key: false,
-        tiered: tiered_replica(broker, replica).unwrap_or_default(),
+        tiered: tiered_replica(broker, replica).or_else(|| backup(broker, replica)).unwrap_or_default(),
     }
+}
+
+/// `None` unless the partition has a backup from which an unclean election would refill it.
+fn backup(broker: &Broker, replica: &Replica) -> Option<TieredReplica> {
+    let (image, key) = (broker.image(), replica.key());
+    let topic = image.topic_by_id(key.topic).filter(|topic| !topic.is_copy_disabled())?;
+    let head = topic.bucket_state(key.partition).filter(|state| state.phase.is_backup())?.objects?.head;
+    let pending_age_ms = broker.platform.clock.now_ms().saturating_sub(head.created_ms).max(0);
+    Some(TieredReplica { tiered_end: head.name.end, pending_age_ms, ..TieredReplica::default() })
 }
 
 /// `None` unless the partition is tiered.

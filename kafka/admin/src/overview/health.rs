@@ -347,7 +347,7 @@ fn lost_volume_step(backup: Option<&Backup>) -> String {
     };
     format!(
         " If a volume with the only copy of some records is lost, the controller elects no leader by itself: restore the \
-         volume, or give it up with `kafka-leader-election.sh --election-type unclean`. {outcome}"
+         volume, or give it up with `odradek topic elect-unclean`, which first shows what is lost. {outcome}"
     )
 }
 
@@ -623,7 +623,7 @@ mod tests {
     #[test]
     fn the_step_for_a_lost_volume_promises_a_refill_only_with_a_backup() {
         let step = |enabled| lost_volume_step(Some(&Backup { enabled, ..Backup::default() }));
-        assert!(step(true).contains("refilled from its backup") && step(true).contains("--election-type unclean"));
+        assert!(step(true).contains("refilled from its backup") && step(true).contains("odradek topic elect-unclean"));
         assert!(!step(false).contains("refilled") && !lost_volume_step(None).contains("refilled"));
     }
 

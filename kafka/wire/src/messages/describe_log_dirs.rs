@@ -285,7 +285,7 @@ pub struct DescribeLogDirsPartition {
     pub offset_lag: i64,
     /// Whether this is a future replica, which will replace the one in another log directory.
     pub is_future_key: bool,
-    /// Only from Odradek, and only for a tiered partition.
+    /// Only from Odradek, and only for a partition that is tiered or has a backup.
     #[wire(versions = "2+", tag = 10000, tagged = "2+", ignorable)]
     pub tiered: TieredReplica,
 }
@@ -293,7 +293,8 @@ pub struct DescribeLogDirsPartition {
 /// How the records of a replica are divided between its volume and the bucket.
 #[derive(Clone, Debug, PartialEq, Wire)]
 pub struct TieredReplica {
-    /// Whether the partition is tiered. If it is not, the other fields have no meaning.
+    /// Whether the partition is tiered. If it is not, a `tiered_end` above 0 is the end of its backup, and `pending_age_ms` the
+    /// time since the backup's last upload. The other fields then have no meaning.
     pub is_tiered: bool,
     /// Size of the partition's objects in the bucket, including their footers.
     pub remote_bytes: i64,

@@ -274,7 +274,8 @@ pub fn refill_obstacle(
             message: format!(
                 "the volume of broker {broker} is missing, and no other broker has all records of {lost} partition(s): \
                  {}; restore the volume, or give these records up with the annotation {annotation}=\"{request}\" \
-                 and an unclean election; a partition with a backup then loses only the records since its last upload",
+                 and `odradek topic elect-unclean`, which first shows what each partition loses; one with a backup is \
+                 refilled, and loses only the records since its last upload",
                 named.join(", ")
             ),
             stalled: true,
