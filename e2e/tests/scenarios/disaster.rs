@@ -4,6 +4,7 @@
 
 mod applications;
 mod losses;
+mod wrong_retention;
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -20,6 +21,7 @@ use odradek_harness::{StoreProgram, StoreServer};
 use serde_json::{Value, json};
 
 use self::applications::{Accounts, Applications, Logs};
+pub(crate) use self::wrong_retention::a_wrong_retention_is_no_disaster;
 use crate::connect_fixtures::{self, ROLLOUT_TIMEOUT, Repository, wait_until_ready};
 
 const NAMESPACE: &str = "disaster";
@@ -98,8 +100,8 @@ pub(crate) async fn applications_continue_after_a_disaster(cluster: &Cluster) ->
 
     let counts = accounts.consume("counts").await?;
     losses::report_repetitions(&after.deliveries(&counts, Some(&before))?, &committed)?;
-    losses::report_counts(&counts, &logs)?;
     let (final_logs, new) = (Logs::read(&accounts).await?, after.acknowledgements()?);
+    losses::report_counts(&counts, &logs, &final_logs)?;
     let kept = acknowledged.iter().filter(|written| restored_logs.contains(written));
     let missing = kept.chain(&new).find(|written| !final_logs.contains(written));
     ensure!(missing.is_none(), "the restored cluster has lost or changed {missing:?}");
@@ -210,7 +212,7 @@ fn recovery_point(restored: &Value, old_id: &str, reported: Timestamp) -> Result
     ensure!(status == "True" && message.contains(old_id), "the condition Restored is {status}: {message}");
     ensure!(restored["status"]["clusterId"] != old_id, "the restored Cluster has the id of the lost one");
     println!("  {message}; the lost Cluster had reported {reported}");
-    let time = message.rsplit("recovery point is ").next().unwrap_or_default();
+    let time = message.rsplit("recovery point is ").next().and_then(|rest| rest.split(';').next()).unwrap_or_default();
     if time == "unknown" {
         return Ok(reported);
     }

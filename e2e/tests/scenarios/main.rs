@@ -131,6 +131,7 @@ const SCENARIOS: &[Scenario] = scenarios![
     OwnComponents Long connect_mirror::mirror_connectors_move_a_consumer_and_back,
     OwnComponents Long connect_mistakes::mistakes_in_connect_manifests_can_be_corrected,
     // For names with "disaster", `make e2e` prepares the same as for "connect" and "registry", and MinIO and Kafka Streams.
+    HostAddress Long disaster::a_wrong_retention_is_no_disaster,
     OwnComponents Long disaster::applications_continue_after_a_disaster,
     ApiServer Long mistakes::every_mistake_can_be_corrected,
     LocalNodes Long outage_status::the_status_says_what_is_lost,

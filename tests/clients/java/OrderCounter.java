@@ -33,8 +33,6 @@ public final class OrderCounter extends ContextualProcessor<String, byte[], Stri
         settings.put("state.dir", args[1]);
         settings.put("processing.guarantee", "exactly_once_v2");
         settings.put("commit.interval.ms", "500");
-        // A restored group still lists the former member, whose session has to expire first.
-        settings.put("session.timeout.ms", "15000");
         var store = Stores.keyValueStoreBuilder(Stores.inMemoryKeyValueStore(STORE), Serdes.String(), Serdes.Long());
         Topology topology = new Topology()
                 .addSource("read", new StringDeserializer(), new ByteArrayDeserializer(), "orders")

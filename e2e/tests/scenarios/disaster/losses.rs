@@ -75,15 +75,30 @@ pub(super) fn report_repetitions(deliveries: &[Deliveries], committed: &Logs) ->
     Ok(())
 }
 
-/// The count for the last order of a partition has to include all earlier orders. It may be higher, because the restored state
-/// can be newer than the restored offsets.
-pub(super) fn report_counts(counts: &BTreeSet<Record>, logs: &Logs) -> Result<()> {
-    let last_orders: BTreeMap<i32, &Record> = logs.0["orders"].iter().map(|order| (order.partition, order)).collect();
-    for (partition, order) in last_orders {
-        let output = counts.iter().find(|output| output.key == order.key);
-        let count: i64 = output.with_context(|| format!("{order:?} was not counted"))?.value.parse()?;
-        println!("  orders-{partition}: the Streams application has counted {count} for {} orders", order.offset + 1);
-        ensure!(count > order.offset, "the Streams application has lost its state for orders-{partition}");
+/// Exactly-once processing has to survive the restore: the nth order of a partition has one result, which is n, and a lost order has
+/// none. The application was killed when it had counted the orders in `processed`, and possibly some later ones in `all`.
+pub(super) fn report_counts(counts: &BTreeSet<Record>, processed: &Logs, all: &Logs) -> Result<()> {
+    let mut results = BTreeMap::<&str, Vec<&str>>::new();
+    for output in counts {
+        results.entry(&output.key).or_default().push(&output.value);
+    }
+    let mut counted = BTreeMap::new();
+    for order in &all.0["orders"] {
+        let found = results.remove(order.key.as_str()).unwrap_or_default();
+        if found.is_empty() && !processed.0["orders"].contains(order) {
+            continue;
+        }
+        // The producer uses no transactions, so the offsets have no gaps.
+        let expected = (order.offset + 1).to_string();
+        ensure!(
+            found == [expected.as_str()],
+            "{order:?} is order {expected} of its partition, but has the results {found:?}"
+        );
+        counted.insert(order.partition, expected);
+    }
+    ensure!(results.is_empty(), "the Streams application has results for orders that were not restored: {results:?}");
+    for (partition, count) in counted {
+        println!("  orders-{partition}: the Streams application has counted {count} for {count} orders");
     }
     Ok(())
 }

@@ -14,7 +14,6 @@ spec:
     volumes: [{id: 0, size: 1Gi}]
   schemaRegistry: {replicas: 1}
   config:
-    # Each stage of a flush gets a quarter of this time. If a stage timed out, offsets could be newer than the output.
     remote.log.snapshot.interval.ms: 20000
     remote.log.manager.task.interval.ms: 200
     group.initial.rebalance.delay.ms: 0
