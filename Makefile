@@ -266,8 +266,9 @@ check-console: setup-console ## The console in Chromium: keyboard, hostile recor
 
 .PHONY: bench
 bench: setup-bench ## Measures Odradek beside Apache Kafka and draws docs/performance.md; ARGS=--help for more.
-	$(DIST_BUILD) odradek-bench odradek-broker-loss
+	$(DIST_BUILD) odradek-bench odradek-backup-week odradek-broker-loss
 	$(BUILD) use_programs dist && \
+	ODRADEK_BACKUP_WEEK_BIN=$(CARGO_TARGET_DIR)/dist/odradek-backup-week \
 	ODRADEK_BROKER_LOSS_BIN=$(or $(ODRADEK_BROKER_LOSS_BIN),$(CARGO_TARGET_DIR)/dist/odradek-broker-loss) \
 	$(CARGO_TARGET_DIR)/dist/odradek-bench $(ARGS)
 	$(if $(ARGS),,$(MAKE) bench-coordinator)

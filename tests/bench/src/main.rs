@@ -143,8 +143,8 @@ Examples:
   make bench ARGS='--only single --alone'       one build; ODRADEK_BIN=... in the environment measures another
   make bench ARGS=--check                       fails if a goal is not met
 
-ODRADEK_BIN, ODRADEK_BROKER_BIN and ODRADEK_BROKER_LOSS_BIN are the paths of the measured binaries. By default cargo
-builds them in the profile of this program. The table is printed to standard output, progress to standard error.
+ODRADEK_BIN, ODRADEK_BROKER_BIN, ODRADEK_BROKER_LOSS_BIN and ODRADEK_BACKUP_WEEK_BIN are the paths of the other programs.
+By default cargo builds them in the profile of this program. The table is printed to standard output, progress to standard error.
 Each part replaces its results in docs/ and README.md, except with --quick, --alone, --workloads, --megabytes or --seconds.
 docs/design/benchmark.md explains the figures.";
 
@@ -174,7 +174,8 @@ struct Arguments {
     /// Runs of each part that repeats its measurement [default: 3; 1 for `secured`, `groups` and `queues`, and with --quick].
     #[arg(long)]
     runs: Option<u32>,
-    /// Megabytes (10^6 bytes) that the part `single` writes and reads in each run [default: 2000; 200 with --quick].
+    /// Megabytes (10^6 bytes) that the part `single` writes and reads in each run [default: 2000; 200 with --quick], and that
+    /// the rows `restore` and `restore-untiered` restore [default: 10000; 200 with --quick].
     #[arg(long)]
     megabytes: Option<u32>,
     /// Duration of each phase of the part `overload` in seconds [default: 60; 10 with --quick].
@@ -243,7 +244,12 @@ impl Arguments {
             // For the broker and for the floor.
             Part::Single => u64::from(self.single_broker_plan().megabytes) * 2 / 1_000 + 1,
             _ if self.quick => 4,
-            Part::Tiered if self.rows == [tiered::Row::RestoreUntiered] => 30,
+            // The backup, its copy and the volumes.
+            Part::Tiered if matches!(self.rows[..], [tiered::Row::Restore | tiered::Row::RestoreUntiered]) => {
+                let copies = if self.rows == [tiered::Row::Restore] { 2 } else { 3 };
+                (u64::from(self.megabytes.unwrap_or(10_000)) * copies).div_ceil(1_000)
+            }
+            Part::Tiered if matches!(self.rows[..], [tiered::Row::RestoreWeek | tiered::Row::Cut]) => 4,
             Part::Tiered => 20,
             // About 10 MB/s during the longest warm-up and three runs, and the lagging reader's topic.
             Part::Production if !self.alone => 10,
@@ -265,6 +271,10 @@ impl Arguments {
         let has_lagging_reader =
             self.workloads.is_empty() || self.workloads.iter().any(|key| key == production::WORKLOADS[1]);
         production::ProductionPlan { runs, quick: self.quick, alone: self.alone, has_lagging_reader }
+    }
+
+    fn tiered_plan(&self, runs: u32) -> tiered::TieredPlan {
+        tiered::TieredPlan { runs, quick: self.quick, alone: self.alone, megabytes: self.megabytes }
     }
 
     fn single_broker_plan(&self) -> single::SingleBrokerPlan {
@@ -395,7 +405,7 @@ impl Arguments {
                 plan.runs = self.runs.unwrap_or(plan.runs).max(1);
                 (rest_proxy::settings(&plan), rest_proxy::measure(&plan)?)
             }
-            Part::Tiered => tiered::measure(self.rows[0], tiered::TieredPlan { runs, quick, alone: self.alone })?,
+            Part::Tiered => tiered::measure(self.rows[0], self.tiered_plan(runs))?,
         })
     }
 }

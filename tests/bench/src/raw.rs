@@ -8,5 +8,6 @@ pub(crate) mod consumer;
 pub(crate) mod fetch;
 pub(crate) mod messages;
 pub(crate) mod producers;
+pub(crate) mod settings;
 pub(crate) mod sockets;
 pub(crate) mod topic;

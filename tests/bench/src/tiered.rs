@@ -3,12 +3,14 @@
 //! row, and the disk holds the records of only one row at a time.
 
 mod cpu;
+mod cut;
 mod flush;
 mod idle_memory;
 mod idle_partitions;
 mod new_replica;
 mod replay;
 mod restore;
+mod restore_week;
 mod servers;
 mod wide_fetch;
 mod writer;
@@ -37,8 +39,12 @@ pub(crate) enum Row {
     Restore,
     /// The same records without `remote.storage.enable`, so that the brokers download them; needs 30 GB on the disk.
     RestoreUntiered,
+    /// A cluster with 1,000 slow partitions and a week of backups is restored.
+    RestoreWeek,
     /// The cost of flushing a backup, for 10,000 idle partitions and for a producer.
     Flush,
+    /// The cost of a backup's cuts with 1,000 partitions, for transactions and for another producer.
+    Cut,
 }
 
 /// The options of the command line that affect the rows.
@@ -47,6 +53,8 @@ pub(crate) struct TieredPlan {
     pub(crate) runs: u32,
     pub(crate) quick: bool,
     pub(crate) alone: bool,
+    /// Replaces the 10 GB of the rows `restore` and `restore-untiered`.
+    pub(crate) megabytes: Option<u32>,
 }
 
 /// Measures one row. Returns its settings and the measures.
@@ -60,7 +68,9 @@ pub(crate) fn measure(row: Row, plan: TieredPlan) -> Result<(Vec<String>, Vec<Me
         Row::Cpu => cpu::measure(plan),
         Row::Restore => restore::measure(plan, restore::Storage::Tiered),
         Row::RestoreUntiered => restore::measure(plan, restore::Storage::Backup),
+        Row::RestoreWeek => restore_week::measure(plan),
         Row::Flush => flush::measure(plan),
+        Row::Cut => cut::measure(plan),
     }?;
     if cfg!(debug_assertions) {
         settings.push("the benchmark program itself was a development build".to_owned());

@@ -353,9 +353,14 @@ SPEED = [
             20, setup="make setup-e2e", build="make images && cargo_test --no-run --test scenarios", needs=("root", "go")),
     }, needs_idle_machine=True, days=14),
     Check("bench-coordinator", "make bench-coordinator", 2, days=30, needs_idle_machine=True, **SIM),
-    # All parts of the benchmark take four hours. The quick form shows that the main parts still work, and compares no goal.
-    Check("bench", "make bench ARGS=--quick", 10, days=30, needs=("micromamba",), needs_idle_machine=True, evidence="",
-          setup="make setup-bench", build=f"{DIST_BUILD} odradek-bench odradek-broker-loss"),
+    *target("bench", {
+        # All parts of the benchmark take four hours. The quick form shows that the main parts still work, and compares no goal.
+        "quick": part("make bench ARGS=--quick", 10),
+        # With --alone, no row replaces its results in the documentation.
+        "cuts": part("make bench ARGS='--rows cut --alone --check'", 4),
+        "restores": part("make bench ARGS='--rows restore-untiered,restore-week --megabytes 1000 --runs 1 --alone --check'", 10),
+    }, setup="make setup-bench", build=f"{DIST_BUILD} odradek-bench odradek-backup-week odradek-broker-loss",
+        needs=("micromamba",), needs_idle_machine=True, evidence="", days=30),
 ]
 
 

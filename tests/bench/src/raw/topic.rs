@@ -56,7 +56,7 @@ impl Topic {
         let request = request
             .array(0..partitions, |frame, index| frame.int32(index).array(ids.iter().copied(), FrameWriter::int32))
             .array(settings.iter(), |frame, (name, value)| frame.string(name).string(value));
-        let response = topic.call(topic.leader, request.int32(TIMEOUT_MS).boolean(false))?;
+        let response = call(topic.leader, request.int32(TIMEOUT_MS).boolean(false), partitions)?;
         let mut response = FrameReader(&response);
         let (_throttle_time, name, error) = (response.int32()?, response.topic()?, response.int16()?);
         ensure!(error == 0, "creating {name} failed with error {error}: {}", response.string()?);
@@ -95,7 +95,7 @@ impl Topic {
         let request = request.compact_topic(&self.name).compact_length(self.partitions as usize);
         let request = (0..self.partitions)
             .fold(request, |frame, index| frame.int32(index).int32(-1).int64(spec as i64).no_tags());
-        let response = self.call(broker, request.no_tags().no_tags())?;
+        let response = call(broker, request.no_tags().no_tags(), self.partitions)?;
         let mut response = FrameReader(&response);
         response.no_tags()?;
         let (_throttle_time, name, _count) = (response.int32()?, response.compact_topic()?, response.compact_length()?);
@@ -115,7 +115,7 @@ impl Topic {
         let request = start_request(45, 0).no_tags().int32(TIMEOUT_MS).compact_topic(&self.name);
         let request = request.compact_length(1).int32(0).compact_length(ids.len());
         let request = ids.iter().copied().fold(request, FrameWriter::int32);
-        let response = self.call(self.leader, request.no_tags().no_tags().no_tags())?;
+        let response = call(self.leader, request.no_tags().no_tags().no_tags(), 1)?;
         let mut response = FrameReader(&response);
         response.no_tags()?;
         let (_throttle_time, error, message) = (response.int32()?, response.int16()?, response.compact_string()?);
@@ -129,17 +129,17 @@ impl Topic {
     pub(super) fn connect(&self) -> Result<TcpStream> {
         TcpStream::connect_timeout(&self.leader, TIMEOUT).context("connecting to the leader")
     }
+}
 
-    /// Returns the response without its size and correlation id.
-    fn call(&self, broker: SocketAddr, request: FrameWriter) -> Result<Vec<u8>> {
-        let stream = TcpStream::connect_timeout(&broker, TIMEOUT).with_context(|| format!("connecting to {broker}"))?;
-        // Enough for an error message, or for the offsets of all partitions.
-        let mut socket = Socket::new(stream, 4_096 + 27 * self.partitions as usize)?;
-        socket.stream.write_all(&request.finish())?;
-        loop {
-            if let Some(response) = socket.receive_responses()?.next() {
-                return Ok(response.get(8..).context("the response is truncated")?.to_vec());
-            }
+/// Returns the response without its size and correlation id. It may contain the offsets of this number of partitions.
+pub(super) fn call(broker: SocketAddr, request: FrameWriter, partitions: i32) -> Result<Vec<u8>> {
+    let stream = TcpStream::connect_timeout(&broker, TIMEOUT).with_context(|| format!("connecting to {broker}"))?;
+    // Enough for an error message, or for the offsets of all partitions.
+    let mut socket = Socket::new(stream, 4_096 + 27 * partitions as usize)?;
+    socket.stream.write_all(&request.finish())?;
+    loop {
+        if let Some(response) = socket.receive_responses()?.next() {
+            return Ok(response.get(8..).context("the response is truncated")?.to_vec());
         }
     }
 }
