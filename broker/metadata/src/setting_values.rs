@@ -64,7 +64,8 @@ impl BrokerSettings {
     /// The current value of a number setting that can be changed without a restart, on this broker.
     pub fn current_number(&self, image: &Image, broker: BrokerId, name: &str) -> i64 {
         let value = BrokerLayers::new(image, broker, &self.configured).get(name);
-        value.and_then(|text| BrokerSetting::find(name)?.number(text)).unwrap_or_else(|| self.number(name))
+        let value = value.and_then(|text| BrokerSetting::find(name)?.number(text));
+        value.or_else(|| image.bucket().history_settings.get(name).copied()).unwrap_or_else(|| self.number(name))
     }
 
     /// The dynamic settings that override another value in this configuration, each as `name=value`. Defaults for topics

@@ -32,6 +32,11 @@ pub enum AlterBackup {
         /// Whether the cluster has a backup.
         is_enabled: bool,
     },
+    /// Stores those settings of the history that the controller's configuration specifies.
+    StoreHistory {
+        /// The values by name. Other stored values stay.
+        settings: BTreeMap<String, i64>,
+    },
     /// If enabled, begins the missing backups, and drops the backup of each topic with `remote.log.copy.disable`.
     /// Otherwise drops all backups. Does nothing during a bucket conflict or the restore of the cluster.
     Switch {
@@ -126,6 +131,7 @@ pub(super) fn decide(
     let complete = |records: Vec<Record>| Decision { records, reply: CommandProgress::Complete };
     let outcome = match command {
         AlterBackup::StoreChoice { is_enabled } => Ok(complete(store_choice(image, *is_enabled))),
+        AlterBackup::StoreHistory { settings } => Ok(complete(store_history(image, settings))),
         AlterBackup::Switch { .. } if image.bucket_conflict().is_some() || image.is_restoring() => {
             Ok(complete(Vec::new()))
         }
@@ -164,6 +170,12 @@ fn store_choice(image: &Image, is_enabled: bool) -> Vec<Record> {
     let mut bucket = image.bucket().clone();
     let old = bucket.is_backup_enabled.replace(is_enabled);
     if old == Some(is_enabled) { Vec::new() } else { vec![bucket.record()] }
+}
+
+fn store_history(image: &Image, settings: &BTreeMap<String, i64>) -> Vec<Record> {
+    let mut bucket = image.bucket().clone();
+    bucket.history_settings.extend(settings.clone());
+    if bucket == *image.bucket() { Vec::new() } else { vec![bucket.record()] }
 }
 
 fn first_batch(mut all: impl Iterator<Item = Record>) -> Decision<CommandProgress> {

@@ -5,6 +5,7 @@
 //! each snapshot is committed before its upload. A snapshot with an unknown name then shows that the metadata went back,
 //! which is a *bucket conflict*: uploads of records and deletions stop until a person lets the cluster adopt the bucket.
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
 
@@ -82,6 +83,9 @@ pub struct BucketImage {
     /// The highest number of a snapshot when the last conflict ended. The snapshots up to it may come from another copy of the
     /// cluster or from lost metadata, so they prove nothing about this cluster's objects.
     pub adopted_through: u64,
+    /// The last values that an active controller's configuration has specified for the settings of the history, by name. They
+    /// replace the defaults, so that one forgotten line does not shorten the history.
+    pub history_settings: BTreeMap<String, i64>,
 }
 
 impl BucketImage {
@@ -122,6 +126,7 @@ impl BucketImage {
             newest_unknown: self.newest_unknown.map(name),
             is_backup_enabled: self.is_backup_enabled,
             adopted_through: self.adopted_through,
+            history_settings: self.history_settings.clone(),
         })
     }
 }
@@ -153,6 +158,7 @@ impl Image {
             newest_unknown: record.newest_unknown.as_ref().map(name),
             is_backup_enabled: record.is_backup_enabled,
             adopted_through: record.adopted_through,
+            history_settings: record.history_settings.clone(),
         });
         self.keep_unknown("TieredCluster", "", unknown);
         Ok(())

@@ -1,10 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 //! Carries the default retention in the brokers' configuration files through a backup. A restored cluster without those
-//! files would otherwise delete all records that are older than a week. Snapshots also carry the configured length of the history.
+//! files would otherwise delete all records that are older than a week.
 
-use odradek_model::{
-    BACKUP_HISTORY, BrokerSetting, SPARSE_HISTORY, SPARSE_INTERVAL, TopicDefaults, TopicOverrides, TopicSettings,
-};
+use odradek_model::{BrokerSetting, TopicDefaults, TopicOverrides, TopicSettings};
 
 use super::{BrokerSettingsScope, Image};
 use crate::{BrokerSettings, Record};
@@ -14,11 +12,9 @@ use crate::{BrokerSettings, Record};
 pub(crate) const FILE_PREFIX: &str = "file/";
 
 const OFFSETS_RETENTION: &str = "offsets.retention.minutes";
-const HISTORY_SETTINGS: [&str; 3] = [BACKUP_HISTORY, SPARSE_HISTORY, SPARSE_INTERVAL];
 
 impl Image {
-    /// A copy for a snapshot in the bucket, which also contains the `configured` defaults that keep more records than Kafka's,
-    /// and the configured settings of the history.
+    /// A copy for a snapshot in the bucket, which also contains the `configured` defaults that keep more records than Kafka's.
     #[must_use]
     pub fn with_file_defaults(&self, configured: &BrokerSettings) -> Self {
         let mut image = self.clone();
@@ -27,10 +23,7 @@ impl Image {
         let default = BrokerSetting::find(OFFSETS_RETENTION).and_then(|setting| setting.number(setting.default));
         let minutes = configured.configured_number(OFFSETS_RETENTION).or(self.restored_offsets_retention_minutes());
         let for_offsets = minutes.filter(|_| minutes > default).map(|minutes| (OFFSETS_RETENTION, minutes.to_string()));
-        let for_history = HISTORY_SETTINGS
-            .into_iter()
-            .filter_map(|name| Some((name, configured.configured_number(name)?.to_string())));
-        for (name, value) in for_topics.chain(for_offsets).chain(for_history) {
+        for (name, value) in for_topics.chain(for_offsets) {
             let record = BrokerSettingsScope::AllBrokers.record(&format!("{FILE_PREFIX}{name}"), Some(value));
             image.apply_mut(self.epoch, &record.into()).expect("a setting of all brokers always applies");
         }
@@ -52,17 +45,6 @@ impl Image {
             .filter(|(topic_setting, _, _)| !determined.contains_key(*topic_setting))
             .map(|(_, name, value)| scope.record(name, Some(value)).into())
             .collect()
-    }
-
-    /// A configuration with the settings of the history that were in the file of this snapshot's controller.
-    ///
-    /// # Errors
-    /// Returns the reason if a value is invalid.
-    pub fn saved_history_settings(&self) -> Result<BrokerSettings, String> {
-        let all = self.broker_settings(BrokerSettingsScope::AllBrokers);
-        let saved = |name: &str| Some((name.to_owned(), all?.get(&format!("{FILE_PREFIX}{name}"))?.clone()));
-        BrokerSettings::parse(HISTORY_SETTINGS.into_iter().filter_map(saved).collect())
-            .map_err(|error| error.to_string())
     }
 
     /// The `offsets.retention.minutes` among this snapshot's file defaults.

@@ -129,6 +129,7 @@ fn one_of_each() -> Vec<Record> {
             snapshots: vec![SnapshotNameRecord { number: 2, id: 3 }],
             known_through: 1,
             adopted_through: 1,
+            history_settings: [].into(),
             conflict_id: 4,
             conflict_reason: 1,
             newest_unknown: Some(SnapshotNameRecord { number: 5, id: 6 }),

@@ -1,6 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 //! What the cluster knows about its bucket as a whole: the names of its snapshots, and a conflict with it, if any.
 
+use std::collections::BTreeMap;
+
 /// Kind 27. Replaces the previous [`BucketImage`](crate::BucketImage).
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct TieredClusterRecord {
@@ -25,6 +27,9 @@ pub struct TieredClusterRecord {
     /// The highest number of a snapshot when the last conflict ended.
     #[prost(uint64, tag = "7")]
     pub adopted_through: u64,
+    /// The last values that an active controller's configuration has specified for the settings of the history, by name.
+    #[prost(btree_map = "string, int64", tag = "8")]
+    pub history_settings: BTreeMap<String, i64>,
 }
 
 /// The name of a snapshot in the bucket.

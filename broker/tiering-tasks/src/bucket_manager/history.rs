@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use odradek_metadata::BrokerSettings;
 use odradek_model::{BACKUP_HISTORY, MonotonicTime, SPARSE_HISTORY, SnapshotName};
 use odradek_platform::threads::on_blocking_thread;
 use odradek_tiering::bucket_manager::{
@@ -169,8 +170,7 @@ impl Keeper<'_> {
             // A shorter history only counts once a snapshot has shown it for the delay. So readers can finish, and a mistake can be undone.
             let Some(settled) = line.iter().rfind(|snapshot| snapshot.age_ms >= delay_ms) else { return Ok(None) };
             let decode = move |bytes: &[u8]| -> Result<HistorySettings, String> {
-                let image = decode_snapshot(bytes)?;
-                Ok(HistorySettings::new(&image.saved_history_settings()?, &image, id))
+                Ok(HistorySettings::new(&BrokerSettings::default(), &decode_snapshot(bytes)?, id))
             };
             let Some(earlier) = self.read(settled, decode).await? else { continue };
             let settings = [earlier, HistorySettings::new(&parts.settings, &parts.metadata.image(), id)];

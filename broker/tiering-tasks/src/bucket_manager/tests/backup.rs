@@ -187,7 +187,7 @@ async fn a_moment_stays_in_the_bucket_while_a_restore_copies_it() {
         SettingsResource,
     };
     let mut test = Test::backup(30);
-    test.set_default(odradek_model::BACKUP_HISTORY, "0");
+    test.set_default(BACKUP_HISTORY, "0");
     // The copy waits for this broker, which never answers with its epoch.
     let (incarnation, directory_id) = (Bytes::from_static(&[1; 16]), Bytes::from_static(&[1; 16]));
     test.apply(&[RegisterBrokerRecord { broker_epoch: 100, incarnation, directory_id, ..Default::default() }.into()]);

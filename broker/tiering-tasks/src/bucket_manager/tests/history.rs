@@ -211,3 +211,15 @@ async fn the_history_from_before_a_conflict_stays_for_its_length_after_the_confl
     test.run_for(3 * DELAY).await;
     assert!(test.restorable_moments()[0] > 860 && !test.is_stored(&test.chain[0]));
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_controller_whose_file_lacks_the_history_keeps_the_stored_length() {
+    let phase = BucketPhase::Backup(BackupPhase::Uploading);
+    let mut first = Test::with(phase, &[(BACKUP_ENABLE, "true"), (SPARSE_HISTORY, "604800000")]);
+    first.run_for(3).await;
+    let settings = first.image.bucket().history_settings.clone();
+    let mut second = Test::backup(30);
+    second.decide(&odradek_metadata::AlterBackup::StoreHistory { settings }.into());
+    second.run_for(3).await;
+    assert_eq!(second.history().sparse_length_ms, 604_800_000);
+}
