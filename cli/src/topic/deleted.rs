@@ -8,13 +8,14 @@ use anyhow::{Result, bail, ensure};
 use clap::Args;
 use odradek_admin::deleted_topic::{self, DeletedTopics, HexId, RestoreState, RestoredTopic, Selection};
 use odradek_admin::overview::BackupHistory;
-use odradek_admin::position;
 use odradek_admin::restored_groups::RestoredGroups;
-use odradek_client::{Client, Position};
+use odradek_assembly::backups::format_time;
+use odradek_client::Client;
 use odradek_model::TopicName;
 use odradek_wire::messages::MetadataResponseTopic;
 use serde_json::json;
 
+use crate::backup::parse_moment;
 use crate::output::{self, Output, count, escaped, joined, or_dash, size, time};
 use crate::progress::Progress;
 
@@ -76,18 +77,6 @@ pub(super) struct Purge {
     /// Do not ask for a confirmation.
     #[arg(short, long)]
     yes: bool,
-}
-
-fn parse_moment(text: &str) -> Result<i64, &'static str> {
-    match position::parse(text) {
-        Ok(Position::Time(time_ms)) => Ok(time_ms),
-        _ => Err("expected a time such as 2026-08-01T12:00:00Z or @1785585600000, or a duration such as 15m"),
-    }
-}
-
-/// Includes the milliseconds, without which `--at` would choose the previous moment.
-fn format_moment(time_ms: i64) -> String {
-    jiff::Timestamp::from_millisecond(time_ms).map_or_else(|_| time_ms.to_string(), |time| format!("{time:.3}"))
 }
 
 pub(super) async fn list(client: &mut Client, output: Output) -> Result<()> {
@@ -204,7 +193,7 @@ async fn wait_for_restore(
 }
 
 fn restored_text(topic: &RestoredTopic) -> String {
-    let extent = match (topic.recovery_point_ms.map(format_moment), topic.losses.is_empty()) {
+    let extent = match (topic.recovery_point_ms.map(format_time), topic.losses.is_empty()) {
         (Some(moment), true) => format!("as of {moment}"),
         (Some(moment), false) => format!("as of {moment}, with losses"),
         (None, true) => "up to its last upload".to_owned(),

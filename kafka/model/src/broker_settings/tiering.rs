@@ -49,7 +49,7 @@ pub(super) const SETTINGS: &[BrokerSetting] = &[
         RETENTION_PAUSED,
         SettingKind::Boolean,
         "false",
-        "Whether all topics keep the records that exceed their `retention.ms` or `retention.bytes`. The restore of a \
+        "Whether retention and compaction delete no records, except in internal topics. The restore of a \
          moment in the past sets it, so that the recovered records do not expire at once. Not in Kafka.",
     )),
     obeyed(
