@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use odradek_model::{LeaderEpoch, Offset, Planted, TopicIdPartition};
+use odradek_platform::simulation;
 use odradek_platform::threads::on_blocking_thread;
 use odradek_replication_tasks::{Replica, Replicas};
 use odradek_tiering::PlantedBug;
@@ -20,6 +21,10 @@ use tokio::time::{Instant, timeout};
 const MAX_TRIM_WAIT: Duration = Duration::from_secs(20);
 /// The holds of a cut end after this time, so that an outage of the store does not let compacted logs grow without a bound.
 const MAX_HOLD: Duration = Duration::from_mins(30);
+
+/// The longest wait of a trim, as a type that a simulation can shorten.
+#[derive(Debug)]
+pub struct TrimWait(pub Duration);
 
 #[derive(Debug)]
 struct Hold {
@@ -118,7 +123,7 @@ impl Holds {
             keys.iter().any(|key| latest.partitions.get(key).is_some_and(|hold| !hold.is_released))
         };
         let released = async { while is_held() && changes.changed().await.is_ok() {} };
-        if timeout(MAX_TRIM_WAIT, released).await.is_err() {
+        if timeout(simulation::adjusted(TrimWait(MAX_TRIM_WAIT)).0, released).await.is_err() {
             // The next trim does not wait again.
             let mut latest = self.latest.lock();
             for key in keys {

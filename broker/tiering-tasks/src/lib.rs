@@ -39,5 +39,6 @@ mod uploads;
 pub use bucket_manager::{BackupStatus, DecodeOffset, HistoryStatus, OffsetRecord, RestoredGroups};
 pub use context::Backlog;
 pub use format_check::find_other_format;
+pub use holds::TrimWait;
 pub use steps::{HoldCommits, LowerOffsets};
 pub use tiering::{RaiseStartError, Tiering, TieringOptions, TieringParts, TieringStatus};

@@ -81,7 +81,7 @@ mod workload;
 mod world;
 
 pub use profile::{
-    BackupProfile, Emphasis, LocalRetention, PartialFault, Planted, Profile, QueueProfile, Refusals, SpecialCommands,
-    TieredProfile, TieredWorkload,
+    BackupProfile, Emphasis, LocalRetention, PartialFault, Planted, Profile, QueueProfile, Refusals, RestoreTarget,
+    SpecialCommands, TieredProfile, TieredWorkload,
 };
 pub use run::run;

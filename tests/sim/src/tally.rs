@@ -371,6 +371,12 @@ happenings! {
     BACKUP {
         /// A newly committed chain of a backup was compared with the committed records.
         BackupChecked,
+        /// A cut was compared with the committed records, transactions and positions.
+        CutChecked,
+        CutOutcomesChecked,
+        CutTransactionChecked,
+        CutOffsetChecked,
+        CutQueueChecked,
         BackupVerified,
         ClusterRestored,
         ClusterRestoredTwice,
@@ -394,6 +400,17 @@ happenings! {
         BackupObjectRemoved,
         /// The cluster was destroyed while a write or a deletion was on its way to the bucket.
         WriteOutlivedCluster,
+        BackupStepLate,
+        CutStreamChecked,
+        /// A deletion has spared a cut of the history that is not the newest one.
+        OlderCutKept,
+        SparseCutKept,
+        NewestDataRestored,
+        /// A restore has gone back behind the reported recovery point.
+        PastRestoredByNumber,
+        PastRestoredByTime,
+        /// The exactly-once processors have continued after a restore, and their results were exact.
+        RestoredStreamChecked,
         RestoredOnFewerBrokers,
         RestoredOnMoreBrokers,
         TopicRestored,
@@ -419,10 +436,16 @@ happenings! {
     }
     /// The checks that were left out in those histories.
     BACKUP_EXEMPTIONS {
-        /// A compacted partition may have lost records before its upload, was damaged, or has become tiered.
+        /// A compacted partition was damaged, or has become tiered and its restored head lies within the compacted range.
         RestoredKeysExcused,
         /// The source may have lost records of transactions.
         RestoredOutcomesExcused,
+        /// The same for a cut, whether or not it was restored.
+        CutOutcomesExcused,
+        /// A cut has reported that it lacks records of a topic that was switched or trimmed.
+        CutIncomplete,
+        /// The restore has taken the newest data, or a cut from after such a loss.
+        RestoredStreamExcused,
         /// A topic had no objects at its deletion, so it could not be restored.
         TopicNotKept,
     }

@@ -302,7 +302,11 @@ pub enum ViolationKind {
     RestoredRecordMissing,
     /// A backup or a restored log contains a value for a key that was deleted below its end.
     DeletedKeyRestored,
-    /// A restored group's offset lies above records that the group has not read.
+    /// A restore has taken another snapshot than the requested one, or a partition does not end at the snapshot's cut.
+    WrongMomentRestored,
+    /// Exactly-once processors have skipped or repeated a record, or would do so after the restore of a cut.
+    ResultsNotExact,
+    /// A group's offset in a cut or after a restore lies above records that the group has not read.
     GroupSkipsRecords,
     /// A restored partition has a leader epoch that the source has used.
     LeaderEpochReused,

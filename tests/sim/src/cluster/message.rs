@@ -53,6 +53,8 @@ pub(super) enum PeerContent {
     TieredProposals,
     /// From a follower that has got OFFSET_MOVED_TO_TIERED_STORAGE to its leader.
     TieredRestart,
+    /// From the bucket manager to any broker.
+    BackupStep,
     Other,
 }
 

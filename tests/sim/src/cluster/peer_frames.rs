@@ -14,7 +14,7 @@ use odradek_wire::messages::{
     AddPartitionsToTxnRequest, AddPartitionsToTxnResult, AddPartitionsToTxnTransaction, FetchRequest, PartitionData,
     TransactionVersion, WriteTxnMarkersRequest,
 };
-use odradek_wire::private::PrivateHeader;
+use odradek_wire::private::{PrivateApiKey, PrivateHeader};
 use odradek_wire::{ApiKey, Decoder, ErrorCode, Message, Records, RequestHeader, frame};
 
 use super::message::{FetchedPartitions, PeerContent, Response};
@@ -34,6 +34,7 @@ impl SentFetches {
             return match lane.1 {
                 PeerLane::TieredCommits => PeerContent::TieredProposals,
                 PeerLane::TieredState => PeerContent::TieredRestart,
+                _ if frame.starts_with(&PrivateApiKey::BackupStep.code().to_be_bytes()) => PeerContent::BackupStep,
                 _ => PeerContent::Other,
             };
         }
@@ -115,6 +116,7 @@ pub(super) fn read_response(request: &PeerContent, frame: Bytes) -> Response {
         PeerContent::Markers { .. }
         | PeerContent::TieredProposals
         | PeerContent::TieredRestart
+        | PeerContent::BackupStep
         | PeerContent::Other => Response::Peer(frame),
     }
 }

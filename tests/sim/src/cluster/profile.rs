@@ -19,7 +19,7 @@ use odradek_share_state::PlantedBug as ShareStateBug;
 use odradek_tiering::PlantedBug as TieringBug;
 use odradek_transactions::PlantedBug as TransactionBug;
 
-pub use self::backup::BackupProfile;
+pub use self::backup::{BackupProfile, RestoreTarget};
 pub use self::queue::QueueProfile;
 pub use self::tiered::{LocalRetention, PartialFault, TieredProfile, TieredWorkload};
 use crate::Random;

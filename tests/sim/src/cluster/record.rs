@@ -28,6 +28,10 @@ pub(super) fn producer_of(number: u64) -> u64 {
     number >> 32
 }
 
+pub(super) fn sequence_of(number: u64) -> u64 {
+    (number >> 8) % SEQUENCES
+}
+
 pub(super) fn key_of(number: u64) -> u64 {
     number % KEYS
 }

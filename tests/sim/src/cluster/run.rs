@@ -18,7 +18,7 @@ use super::profile::{
 use super::scheduler::Timers;
 use super::workload::{
     Administrator, Client, Committer, Consumer, Deleter, GroupMember, Habits, OffsetReader, Plan, Producer,
-    ProducerKind, SOLE, TRANSACTIONAL, TransactionalProducer, queue,
+    ProducerKind, SOLE, STREAM_REPARTITION, STREAM_TOPICS, TRANSACTIONAL, TransactionalProducer, queue,
 };
 use super::world::World;
 use crate::groups::Checker;
@@ -246,7 +246,9 @@ impl World {
                 TieredProfile::OTHER_TOPIC if tiered.lasting_fault.is_some() => {
                     settings.extend(tiered.topic_settings(true));
                 }
-                TRANSACTIONAL | queue::JOBS if tiered.starts_tiered => settings.extend(tiered.topic_settings(true)),
+                TRANSACTIONAL | queue::JOBS | STREAM_REPARTITION if tiered.starts_tiered => {
+                    settings.extend(tiered.topic_settings(true))
+                }
                 _ => {}
             }
         }
@@ -298,8 +300,12 @@ impl World {
         let transactions = [transactional, journal(TRANSACTIONS_TOPIC)];
         let transactions = transactions.into_iter().filter(|_| profile.transactions);
         let of_queue = profile.queue.into_iter().flat_map(|queue| queue::topics(profile, queue));
+        let has_stream = profile.backup.is_some_and(|backup| backup.processor_pauses.is_some());
+        let of_stream = STREAM_TOPICS.into_iter().filter(|_| has_stream);
+        let of_stream = of_stream.map(|topic| (topic.to_owned(), profile.replicas as i16, durability(true)));
+        let topics = topics.chain(sole).chain([journal(OFFSETS_TOPIC)]).chain(transactions);
         Plan {
-            topics: topics.chain(sole).chain([journal(OFFSETS_TOPIC)]).chain(transactions).chain(of_queue).collect(),
+            topics: topics.chain(of_queue).chain(of_stream).collect(),
             temporary_settings: Vec::new(),
             // A stalled partition needs a healthy one with the same leader.
             partitions: if profile.stalls { 4 } else { 2 },
@@ -334,7 +340,7 @@ impl World {
                     Client::OffsetReader(reader) => reader.is_active = false,
                     Client::Deleter(deleter) => deleter.is_active = false,
                     Client::GroupMember(client) => client.member.end_faults(),
-                    Client::Administrator(_) | Client::Queue(_) => {}
+                    Client::Administrator(_) | Client::Queue(_) | Client::Processor(_) => {}
                 }
             }
             if waited <= SCRUBBING_MS && self.has_unrepaired_log() {
@@ -481,7 +487,11 @@ impl World {
                 Client::Transactional(_) | Client::OffsetReader(_) if may_be_open => None,
                 Client::Transactional(producer) => producer.unfinished().filter(|key| ends.contains_key(key)),
                 Client::OffsetReader(reader) => reader.unread().filter(|key| ends.contains_key(key)),
-                Client::GroupMember(_) | Client::Deleter(_) | Client::Administrator(_) | Client::Queue(_) => None,
+                Client::GroupMember(_)
+                | Client::Deleter(_)
+                | Client::Administrator(_)
+                | Client::Queue(_)
+                | Client::Processor(_) => None,
             };
             if let Some(key) = waits_for {
                 let what = match client {

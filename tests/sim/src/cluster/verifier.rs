@@ -19,15 +19,15 @@ use super::profile::WALL_MS;
 use super::scheduler::Scheduler;
 use crate::{Violation, ViolationKind};
 
-/// Checks that the newest backup of a cluster can be restored. The caller judges the losses.
-pub(super) fn verify(bucket: &MemoryStore, cluster: ClusterId) -> Result<Verified, Violation> {
+/// Checks that the chosen backup of a cluster can be restored. The caller judges the losses.
+pub(super) fn verify(bucket: &MemoryStore, cluster: ClusterId, choice: &RestoreChoice) -> Result<Verified, Violation> {
     let (copy, host) = (MemoryStore::new(0), Arc::new(CommandHost::default()));
     for (key, content) in bucket.objects() {
         copy.insert(&key, content);
     }
     let settings = BrokerSettings::parse(BTreeMap::<String, String>::new()).expect("the default settings");
     let backups = Backups::new(Arc::new(copy), &settings, Arc::clone(&host) as _);
-    let choice = RestoreChoice { cluster_id: Some(cluster), ..RestoreChoice::default() };
+    let choice = RestoreChoice { cluster_id: Some(cluster), ..choice.clone() };
     let (sender, mut outcome) = oneshot::channel();
     host.0.spawn(Box::pin(async move {
         let result = Box::pin(backups.verify(&choice, &|_, _| {})).await;

@@ -11,6 +11,7 @@ mod habits;
 mod membership;
 mod offset_reader;
 mod pipeline;
+mod processor;
 mod producer;
 pub(super) mod queue;
 mod read_committed;
@@ -30,7 +31,10 @@ pub(super) use self::consumer::Consumer;
 pub(super) use self::deleter::Deleter;
 pub(super) use self::group_member::GroupMember;
 pub(super) use self::habits::{Habits, producer_software};
-pub(super) use self::offset_reader::{OffsetReader, group_of};
+pub(super) use self::offset_reader::{OFFSET_TOPIC, OffsetReader, group_of};
+pub(super) use self::processor::{
+    PROCESSORS, Processor, STREAM_INPUT, STREAM_OUTPUT, STREAM_REPARTITION, STREAM_TOPICS, origin_of,
+};
 pub(super) use self::producer::{Producer, ProducerKind};
 use self::queue::QueueClient;
 pub(super) use self::read_committed::visible_records;
@@ -248,7 +252,7 @@ struct ClientMetadata {
     pending: Option<CallId>,
     requested_at: u64,
     is_stale: bool,
-    /// Whether it includes the journals of coordinators, which producers and consumers ignore.
+    /// Whether it includes the journals of coordinators and the topics of the stream, which producers and consumers ignore.
     has_journals: bool,
     /// The leaders in the last response.
     last_leaders: BTreeMap<TopicIdPartition, Option<BrokerId>>,
@@ -311,7 +315,8 @@ impl ClientMetadata {
             self.is_stale = false;
             self.last_leaders = partitions.iter().map(|partition| (partition.key, partition.leader)).collect();
             let is_included = |partition: &PartitionMetadata| {
-                self.has_journals || !MANAGED_TOPICS.contains(&partition.topic.as_str())
+                let topic = partition.topic.as_str();
+                self.has_journals || !(MANAGED_TOPICS.contains(&topic) || STREAM_TOPICS.contains(&topic))
             };
             let partitions = partitions.into_iter().filter(is_included).map(|partition| (partition.key, partition));
             let partitions: BTreeMap<_, _> = partitions.collect();
@@ -353,6 +358,7 @@ pub(super) enum Client {
     OffsetReader(Box<OffsetReader>),
     Administrator(Box<Administrator>),
     Queue(Box<QueueClient>),
+    Processor(Box<Processor>),
 }
 
 impl Client {
@@ -367,6 +373,7 @@ impl Client {
             Self::OffsetReader(reader) => reader.wake(now, brokers),
             Self::Administrator(administrator) => administrator.wake(now, brokers),
             Self::Queue(client) => client.wake(now, brokers),
+            Self::Processor(processor) => processor.wake(now, brokers),
         }
     }
 
@@ -387,6 +394,7 @@ impl Client {
             Self::OffsetReader(reader) => reader.handle_response(call, response),
             Self::Administrator(administrator) => administrator.handle_response(call, response),
             Self::Queue(client) => client.complete(now, call, Some(response)),
+            Self::Processor(processor) => processor.handle_response(now, call, response),
         }
     }
 
@@ -399,6 +407,10 @@ impl Client {
             Self::Queue(client) => client.complete(now, call, None),
             Self::GroupMember(member) => member.handle_failure(now, call),
             Self::Transactional(producer) => producer.handle_failure(now, call),
+            Self::Processor(processor) => {
+                processor.handle_failure(now, call);
+                Vec::new()
+            }
             Self::OffsetReader(reader) => {
                 reader.handle_failure(call);
                 Vec::new()

@@ -9,14 +9,15 @@ use odradek_sim::Happening;
 use odradek_sim::ViolationKind::{
     ClientAdmittedEarly, DeletedKeyRestored, GroupSkipsRecords, HangingTransaction, LeaderEpochReused,
     ProducerIdReused, RecoveryPointMissed, RestoreFailed, RestoredRecordMissing, RestoredRecordsDiffer,
-    UncommittedRecordRead,
+    ResultsNotExact, SnapshotIncomplete, TransactionIncomplete, UncommittedRecordRead, WrongMomentRestored,
 };
-use odradek_sim::cluster::Planted::{Controller, Partition, Server, Tiering};
+use odradek_sim::cluster::Planted::{Controller, Partition, Server, Tiering, Transactions as Coordinator};
 use odradek_sim::cluster::TieredWorkload::{Records, Transactions};
 use odradek_sim::cluster::{
     BackupProfile, Emphasis, LocalRetention, Planted, Profile, TieredProfile, TieredWorkload, run,
 };
 use odradek_tiering::PlantedBug as TieringBug;
+use odradek_transactions::PlantedBug as TransactionBug;
 
 use crate::histories::{Expected, check_all, check_long_run, find_planted_bugs_in, seeds_of};
 
@@ -25,9 +26,12 @@ const SEEDS_VARIABLE: &str = "ODRADEK_BACKUP_SEEDS";
 const SEEDS: u64 = 10;
 
 /// Each exemption, the check that it replaces, and its highest share of both in per cent.
-const EXEMPTIONS: [(Happening, Happening, u64); 3] = [
-    (Happening::RestoredKeysExcused, Happening::RestoredKeysChecked, 50),
-    (Happening::RestoredOutcomesExcused, Happening::RestoredOutcomesChecked, 30),
+const EXEMPTIONS: [(Happening, Happening, u64); 6] = [
+    (Happening::RestoredKeysExcused, Happening::RestoredKeysChecked, 5),
+    (Happening::RestoredOutcomesExcused, Happening::RestoredOutcomesChecked, 5),
+    (Happening::RestoredStreamExcused, Happening::RestoredStreamChecked, 30),
+    (Happening::CutOutcomesExcused, Happening::CutOutcomesChecked, 5),
+    (Happening::CutIncomplete, Happening::CutChecked, 2),
     (Happening::TopicNotKept, Happening::TopicRestored, 30),
 ];
 
@@ -96,6 +100,7 @@ fn quiet(seed: u64, workload: TieredWorkload, adjust: fn(TieredProfile) -> Tiere
             loses_volume: false,
             long_outage_ms: None,
             delays_download: false,
+            late_steps: 0,
             ..backup
         }),
         pause_ms: (60_000, 60_000),
@@ -140,6 +145,56 @@ fn with_transactions(seed: u64) -> Profile {
     quiet(seed, Transactions, |tiered| TieredProfile { object_bytes: 300, ..tiered })
 }
 
+/// The stream runs, and the history is long enough for many cuts.
+fn with_stream(seed: u64, pauses: u64) -> Profile {
+    let profile = quiet(seed, Transactions, |tiered| TieredProfile { request_faults: 0, ..tiered });
+    let adjust = |backup| BackupProfile { processor_pauses: Some(pauses), cuts_transaction: false, ..backup };
+    Profile { backup: profile.backup.map(adjust), faults_ms: 12_000, ..profile }
+}
+
+/// Transactions commit, and groups follow their producers, between two steps of a cut.
+fn with_slow_network(seed: u64) -> Profile {
+    Profile { latency_ms: (2, 20), ..with_stream(seed, 0) }
+}
+
+fn with_slow_network_and_records(seed: u64) -> Profile {
+    Profile { latency_ms: (2, 20), faults_ms: 12_000, ..with_records(seed) }
+}
+
+fn with_late_markers(seed: u64) -> Profile {
+    Profile { late_transaction_writes: (0, 100), ..with_stream(seed, 0) }
+}
+
+/// Late steps delay a cut until the hold of the commits breaks.
+fn with_late_steps(seed: u64) -> Profile {
+    let profile = with_stream(seed, 0);
+    Profile {
+        backup: profile.backup.map(|backup| BackupProfile { late_steps: 700, ..backup }),
+        faults_ms: 20_000,
+        ..profile
+    }
+}
+
+/// Open transactions delay the upload of a cut until a trim no longer waits.
+fn with_long_transactions(seed: u64) -> Profile {
+    with_stream(seed, 150)
+}
+
+/// Merges and retention make objects expire, while older cuts still need them.
+fn with_history(seed: u64, history_ms: u64, sparse_history_ms: u64) -> Profile {
+    let profile = quiet(seed, Records, TieredProfile::with_frequent_merges);
+    let backup = profile.backup.map(|backup| BackupProfile { history_ms, sparse_history_ms, ..backup });
+    Profile { backup, retention: true, faults_ms: 15_000, ..profile }
+}
+
+fn with_dense_history(seed: u64) -> Profile {
+    with_history(seed, 6_000, 0)
+}
+
+fn with_sparse_history(seed: u64) -> Profile {
+    with_history(seed, 0, 10_000)
+}
+
 fn with_power_loss_afterwards(seed: u64) -> Profile {
     let profile = with_records(seed);
     Profile { backup: profile.backup.map(|backup| BackupProfile { loses_power_afterwards: true, ..backup }), ..profile }
@@ -154,13 +209,27 @@ fn with_deleted_topic(seed: u64) -> Profile {
 /// A planted bug, the histories that suit it, and the violations that count as finding it.
 type Search = (Planted, fn(u64) -> Profile, Expected);
 
+/// A torn transaction shows in its own records, or in the results of the stream.
+const TORN: Expected = &[TransactionIncomplete, ResultsNotExact];
+
 const SEARCHES: &[Search] = &[
     (Controller(ControllerBug::RestoreKeepsEpochs), with_records, &[LeaderEpochReused]),
     (Controller(ControllerBug::DownloadedByOneReplica), with_delayed_download, &[RestoredRecordMissing]),
     (Tiering(TieringBug::BackupContinuedBelowRemovalOffset), with_long_outage, &[DeletedKeyRestored]),
     (Tiering(TieringBug::BackupCommittedBelowCompactedEnd), with_slow_store, &[RestoredRecordMissing]),
     (Tiering(TieringBug::DivergedBackupContinued), with_lost_records, &[RestoredRecordsDiffer]),
+    (Tiering(TieringBug::CutWithoutHold), with_slow_network, TORN),
+    (Coordinator(TransactionBug::HoldIgnoresMissingMarkers), with_late_markers, TORN),
+    (Tiering(TieringBug::CutNotesPositionsLast), with_slow_network_and_records, &[GroupSkipsRecords]),
+    (Tiering(TieringBug::CutAtStableOffset), with_transactions, TORN),
+    (Tiering(TieringBug::CutIgnoresBrokenHold), with_late_steps, TORN),
+    (Tiering(TieringBug::CutIgnoresCompaction), with_slow_store, &[RestoredRecordMissing]),
+    (Tiering(TieringBug::CutFollowsLogStart), with_long_transactions, &[ResultsNotExact]),
+    (Tiering(TieringBug::CutNotApplied), with_transactions, &[WrongMomentRestored]),
+    (Tiering(TieringBug::CutCommitsOpenTransactions), with_transactions, &[UncommittedRecordRead]),
     (Tiering(TieringBug::RecoveryPointUncovered), with_slow_store, &[RecoveryPointMissed]),
+    (Tiering(TieringBug::HistoryIgnored), with_dense_history, &[SnapshotIncomplete]),
+    (Tiering(TieringBug::SparseCutsIgnored), with_sparse_history, &[SnapshotIncomplete]),
     (Tiering(TieringBug::DeletesKeptTopic), with_deleted_topic, &[RestoreFailed]),
     (Tiering(TieringBug::RestoreSkipsLowering), with_records, &[GroupSkipsRecords]),
     (Tiering(TieringBug::RestoreKeepsProducerIds), with_records, &[ProducerIdReused]),

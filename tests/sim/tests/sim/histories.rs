@@ -59,6 +59,9 @@ fn run_all<P>(
                     if seed >= end.load(Ordering::Relaxed) {
                         return;
                     }
+                    if variable("SIM_MOD").is_some_and(|only| seed % 5 != only as u64) {
+                        continue;
+                    } // TEMP
                     let outcome = catch_unwind(AssertUnwindSafe(|| run(seed, &profile_of(seed), false))).ok();
                     if !take.lock().expect("no panic while it is locked")(seed, outcome) {
                         end.store(0, Ordering::Relaxed);
@@ -138,14 +141,12 @@ pub(crate) fn check_long_run(
     exemptions: &[(Happening, Happening, u64)],
 ) {
     check_reached(tallies, MANY_SEEDS, rare);
-    if tallies.len() < MANY_SEEDS {
-        return;
-    }
     let count = |happening: Happening| tallies.values().map(|tally| tally.count(happening)).sum::<u64>();
     for &(exemption, check, limit) in exemptions {
         let (excused, all) = (count(exemption), count(exemption) + count(check));
-        println!("{exemption:?}: {excused} of {all}, at most {limit} %");
-        assert!(100 * excused <= limit * all, "{exemption:?} is too frequent");
+        let share = 100.0 * excused as f64 / all.max(1) as f64;
+        println!("{exemption:?}: {excused} of {all}, {share:.1} %; a long run allows {limit} %");
+        assert!(tallies.len() < MANY_SEEDS || 100 * excused <= limit * all, "{exemption:?} is too frequent");
     }
 }
 

@@ -2,32 +2,45 @@
 //! Records what a cluster has committed and promised, for the comparison with its backup and with the restored cluster.
 //!
 //! Unlike the other checkers, this one outlives a cluster. It pauses from a disaster until the restore has been checked, and
-//! then continues with the restored logs. `partition` checks the records.
+//! then continues with the restored logs. `partition` checks the records, `snapshots` follows the history, `cut` reads each cut,
+//! and `consistency` checks it.
 
+mod consistency;
+mod cut;
 mod partition;
+mod snapshots;
+mod transactions;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use bytes::Bytes;
 use odradek_metadata::{Image, PartitionImage, TopicImage};
 use odradek_model::{
-    BackupPhase, BucketPhase, BucketState, MANAGED_TOPICS, OFFSETS_TOPIC, Offset, ProducerId, TRANSACTIONS_TOPIC,
-    TieredPhase, Timestamp, TopicId, TopicIdPartition,
+    BackupPhase, BucketPhase, BucketState, MANAGED_TOPICS, OFFSETS_TOPIC, ObjectName, Offset, ProducerId,
+    TRANSACTIONS_TOPIC, TieredPhase, Timestamp, TopicId, TopicIdPartition,
 };
 use odradek_wire::messages::{AcknowledgeType, AcknowledgementBatch, ShareFetchResponse};
 use uuid::Uuid;
 
+pub(in crate::cluster) use self::consistency::{Moment, check_results};
+use self::cut::Objects;
 use self::partition::RestoredPartition;
 pub(in crate::cluster) use self::partition::{Acknowledged, LogContent, Numbers, PartitionHistory};
-use super::transactions::Transactions;
+pub(in crate::cluster) use self::snapshots::{KeptTimes, Snapshots};
+use self::transactions::Transactions;
 use crate::cluster::message::{QueueRequest, WorkerId};
 use crate::cluster::record::acquired_jobs;
 use crate::cluster::workload::queue::DEAD_LETTERS;
 use crate::cluster::workload::security::{SecurityChange, has_acl};
-use crate::cluster::workload::{AdminCommand, Observation, TRANSACTIONAL};
+use crate::cluster::workload::{AdminCommand, Observation, STREAM_TOPICS, TRANSACTIONAL};
 use crate::{Happening, Tally, Violation, ViolationKind};
 
+/// The group that commits the end of the acknowledged records.
+pub(in crate::cluster) const CAUGHT_UP_GROUP: &str = "caught-up";
+
 #[derive(Debug, Default)]
+#[expect(clippy::struct_excessive_bools, reason = "independent facts")]
 pub(in crate::cluster) struct ClusterHistory {
     /// The partitions to which the simulated producers write.
     pub(in crate::cluster) partitions: BTreeMap<TopicIdPartition, PartitionHistory>,
@@ -40,9 +53,18 @@ pub(in crate::cluster) struct ClusterHistory {
     pub(in crate::cluster) reported_point_ms: Timestamp,
     /// Whether the running cluster may have lost records of `__consumer_offsets`.
     pub(in crate::cluster) may_have_lost_offsets: bool,
+    /// Whether it may have lost records, markers or offsets of transactions.
     pub(in crate::cluster) may_have_lost_transactions: bool,
-    /// The numbers of the jobs that the queue need not deliver any more.
-    pub(in crate::cluster) finished_jobs: BTreeSet<u64>,
+    /// Whether a restore has brought back a state of the stream that need not be consistent.
+    pub(in crate::cluster) may_have_inexact_results: bool,
+    /// Whether the running cluster has begun with a restore.
+    is_restored: bool,
+    /// Earlier cuts are neither checked nor chosen, since they may lack the topics of the run, or precede the checks of a restore.
+    pub(in crate::cluster) began_ms: Timestamp,
+    pub(in crate::cluster) snapshots: Snapshots,
+    objects: Objects,
+    /// The numbers of the jobs that the queue need not deliver any more, and since when.
+    pub(in crate::cluster) finished_jobs: BTreeMap<u64, Timestamp>,
     deliveries: BTreeMap<(WorkerId, Uuid, i32, Offset), u64>,
     transactions: Transactions,
     /// The numbers of the acknowledged ACLs, with their times.
@@ -50,27 +72,26 @@ pub(in crate::cluster) struct ClusterHistory {
     next_producer_id: ProducerId,
 }
 
+/// Whether the leader of a partition in this state uploads its records.
+fn is_protected(topic: &TopicImage, state: &BucketState) -> bool {
+    use TieredPhase::{Backfilling, Stopping};
+    !matches!(state.phase, BucketPhase::Tiered(Stopping | Backfilling) | BucketPhase::Disabled)
+        && !topic.is_copy_disabled()
+}
+
 // === impl ClusterHistory: clients ===
 
 impl ClusterHistory {
     /// Whether consumers with `read_committed` must get a record of the log. `None` if the clients cannot know that.
     pub(in crate::cluster) fn is_visible(&self, number: u64) -> Option<bool> {
-        if !self.transactions.includes(number) {
-            return Some(true);
-        }
-        self.transactions.is_committed(number).filter(|_| !self.may_have_lost_transactions)
+        let outcome =
+            |transaction| self.transactions.is_committed(transaction).filter(|_| !self.may_have_lost_transactions);
+        self.transactions.is_visible(number, outcome)
     }
 
-    pub(in crate::cluster) fn observe_client(
-        &mut self,
-        observation: &Observation,
-        now_ms: Timestamp,
-    ) -> Result<(), Violation> {
+    pub(in crate::cluster) fn observe_client(&mut self, observation: &Observation, now_ms: Timestamp) {
+        self.transactions.observe(observation, now_ms);
         match observation {
-            Observation::SentInTransaction { .. }
-            | Observation::CommitSent(_)
-            | Observation::CommitAcknowledged(_)
-            | Observation::CommitRefused(_) => return self.transactions.observe(observation),
             Observation::DeleteRecordsSent { key, offset } => self.allow_log_start(*key, *offset),
             Observation::RecordsDeleted { key, offset } => {
                 self.partitions.entry(*key).and_modify(|history| history.deletions.push((now_ms, *offset)));
@@ -82,7 +103,14 @@ impl ClusterHistory {
             }
             _ => {}
         }
-        Ok(())
+    }
+
+    pub(in crate::cluster) fn has_object(&self, key: TopicIdPartition, name: &ObjectName) -> bool {
+        self.objects.contains_key(&(key, name.id))
+    }
+
+    pub(in crate::cluster) fn note_object(&mut self, key: TopicIdPartition, name: ObjectName, batches: Bytes) {
+        self.objects.insert((key, name.id), (name, batches));
     }
 
     pub(in crate::cluster) fn allow_log_start(&mut self, key: TopicIdPartition, start: Offset) {
@@ -97,25 +125,30 @@ impl ClusterHistory {
         worker: WorkerId,
         response: &ShareFetchResponse,
         delivery_limit: i16,
+        now_ms: Timestamp,
     ) {
         for topic in &response.responses {
             for data in &topic.partitions {
                 for (job, count) in acquired_jobs(data) {
                     let Some((number, _)) = job.content else { continue };
                     self.deliveries.insert((worker, topic.topic_id, data.partition_index, job.offset), number);
-                    self.finished_jobs.extend((count >= delivery_limit).then_some(number));
+                    if count >= delivery_limit {
+                        self.finished_jobs.entry(number).or_insert(now_ms);
+                    }
                 }
             }
         }
     }
 
     /// A broker reads a request, whose acknowledgements may take effect whether or not a response follows.
-    pub(in crate::cluster) fn note_acknowledgements(&mut self, request: &QueueRequest) {
+    pub(in crate::cluster) fn note_acknowledgements(&mut self, request: &QueueRequest, now_ms: Timestamp) {
         let mut note = |worker: WorkerId, topic: Uuid, partition: i32, batches: &[AcknowledgementBatch]| {
             for (offset, code) in batches.iter().flat_map(|batch| (batch.first_offset..).zip(&batch.acknowledge_types))
             {
-                if matches!(AcknowledgeType::try_from(*code), Ok(AcknowledgeType::Accept | AcknowledgeType::Reject)) {
-                    self.finished_jobs.extend(self.deliveries.get(&(worker, topic, partition, offset)).copied());
+                if matches!(AcknowledgeType::try_from(*code), Ok(AcknowledgeType::Accept | AcknowledgeType::Reject))
+                    && let Some(number) = self.deliveries.get(&(worker, topic, partition, offset))
+                {
+                    self.finished_jobs.entry(*number).or_insert(now_ms);
                 }
             }
         };
@@ -185,8 +218,11 @@ impl ClusterHistory {
             return;
         }
         if !self.is_paused {
-            self.may_have_lost_offsets |= topic.name.as_str() == OFFSETS_TOPIC;
-            self.may_have_lost_transactions |= [TRANSACTIONAL, TRANSACTIONS_TOPIC].contains(&topic.name.as_str());
+            let name = topic.name.as_str();
+            let has_transactions =
+                [TRANSACTIONAL, TRANSACTIONS_TOPIC, OFFSETS_TOPIC].contains(&name) || STREAM_TOPICS.contains(&name);
+            self.may_have_lost_offsets |= name == OFFSETS_TOPIC && !topic.always_flushed;
+            self.may_have_lost_transactions |= has_transactions && !topic.always_flushed;
             if let Some(history) = self.partitions.get_mut(&key) {
                 history.unclean_epochs.insert(earlier.leader_epoch + 1);
             }
@@ -203,13 +239,8 @@ impl ClusterHistory {
             return Ok(());
         };
         let state: Option<BucketState> = self.image.bucket_state(key).map(|state| **state);
-        let uploads = state.is_some_and(|state| {
-            !matches!(
-                state.phase,
-                BucketPhase::Tiered(TieredPhase::Stopping | TieredPhase::Backfilling) | BucketPhase::Disabled
-            )
-        });
-        history.restored = Some(RestoredPartition { state, is_protected: uploads && !topic.is_copy_disabled() });
+        let is_protected = state.is_some_and(|state| is_protected(topic, &state));
+        history.restored = Some(RestoredPartition { state, is_protected });
         if partition.leader_epoch <= history.highest_epoch {
             let (epoch, highest) = (partition.leader_epoch, history.highest_epoch);
             let reason = format!("is restored in leader epoch {epoch}, but the source has reached {highest}");
@@ -253,7 +284,30 @@ impl ClusterHistory {
         let all = history.chain_records(state);
         let mut visible = all.clone();
         visible.retain(|_, number| self.is_visible(*number) != Some(false));
-        self.partitions[&key].check_prefix(state, &LogContent { all, visible }, &|number| self.is_visible(number))
+        self.partitions[&key].check_prefix(state, None, &LogContent { all, visible }, &|number| self.is_visible(number))
+    }
+
+    /// Forgets the promises that the source has made after a restored moment.
+    pub(in crate::cluster) fn return_to(&mut self, moment: &Moment) {
+        self.reported_point_ms = moment.cut.time_ms;
+        self.finished_jobs.retain(|_, at_ms| *at_ms <= moment.sent_ms);
+    }
+
+    /// Makes the restored logs, which end at these offsets, the beginning of the next cluster's history.
+    pub(in crate::cluster) fn continue_from(
+        &mut self,
+        logs: BTreeMap<TopicIdPartition, (LogContent, Offset)>,
+        moment: Option<&Moment>,
+        now_ms: Timestamp,
+    ) {
+        self.transactions.inherit(logs.values().map(|(log, _)| log));
+        self.partitions.retain(|key, _| logs.contains_key(key));
+        for (key, (log, log_end)) in logs {
+            self.partitions.get_mut(&key).expect("a known partition").continue_from(log.all, log_end);
+        }
+        self.may_have_inexact_results |= moment.is_none_or(|moment| moment.transactions.is_none());
+        (self.is_paused, self.is_restored, self.may_have_lost_transactions, self.began_ms) =
+            (false, true, false, now_ms);
     }
 
     /// Forgets all other topics, and expects the records of the deleted topic under a new id.

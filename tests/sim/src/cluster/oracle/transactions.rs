@@ -98,12 +98,6 @@ impl Transactions {
         self.of_record.contains_key(&value)
     }
 
-    /// Whether the transaction of a record is committed. `None` if its producer cannot know that.
-    pub(super) fn is_committed(&self, value: u64) -> Option<bool> {
-        let commit = self.by_number.get(self.of_record.get(&value)?)?.commit;
-        (commit != Commit::Sent).then_some(commit == Commit::Acknowledged)
-    }
-
     fn set_commit(&mut self, number: u64, commit: Commit) -> Result<(), Violation> {
         let transaction = self.by_number.entry(number).or_default();
         transaction.commit = commit;

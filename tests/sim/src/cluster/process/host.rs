@@ -232,6 +232,8 @@ impl Simulator for Host {
             groups.share.initialize_retry_interval_ms = 8_000;
         } else if let Some(transactions) = settings.downcast_mut::<TransactionSettings>() {
             transactions.first_epoch = self.profile.first_producer_epoch;
+        } else if let Some(wait) = settings.downcast_mut::<odradek_tiering_tasks::TrimWait>() {
+            wait.0 = Duration::from_secs(1);
         } else if let Some(limits) = settings.downcast_mut::<odradek_share::Limits>()
             && self.profile.queue.is_some_and(|queue| queue.has_few_ranges)
         {

@@ -1,10 +1,22 @@
 // SPDX-License-Identifier: Apache-2.0
 //! The settings of a run in which all topics have a backup, and the cluster or a topic is lost and restored.
 
-use odradek_model::{BACKUP_ENABLE, DELETED_TOPIC_RETENTION};
+use odradek_model::{BACKUP_ENABLE, BACKUP_HISTORY, DELETED_TOPIC_RETENTION, SPARSE_HISTORY, SPARSE_INTERVAL};
 
 use super::{Emphasis, Profile, QueueProfile, TieredProfile, TieredWorkload};
 use crate::Random;
+
+/// What the restore of a cluster asks for.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum RestoreTarget {
+    NewestCut,
+    /// The heads in the newest snapshot, which need not be consistent.
+    NewestData,
+    /// A random kept snapshot, by its number.
+    Number,
+    /// A random kept snapshot, by a time between its cut and the next one.
+    Time,
+}
 
 /// What is lost, and what happens during its restore.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -12,6 +24,15 @@ use crate::Random;
 pub struct BackupProfile {
     /// How often the cluster is destroyed. Each new cluster is restored from the backup of the previous one.
     pub cluster_restores: usize,
+    pub target: RestoreTarget,
+    /// `remote.log.backup.history.ms`. It is so short that snapshots and objects expire within a run.
+    pub history_ms: u64,
+    /// `remote.log.backup.sparse.history.ms`.
+    pub sparse_history_ms: u64,
+    /// If set, a stream of exactly-once processors runs, and each pauses inside a transaction with this chance per mille.
+    pub processor_pauses: Option<u64>,
+    /// The chance per mille that a request of the bucket manager, such as a step of a cut, is late.
+    pub late_steps: u64,
     /// If set, the run ends with the deletion of a topic, whose restore is requested this much later.
     pub restores_topic_after_ms: Option<u64>,
     /// Whether the only disaster is that a broker loses the only replicas of its partitions, which are then refilled.
@@ -28,20 +49,26 @@ pub struct BackupProfile {
     pub long_outage_ms: Option<(u64, u64)>,
     /// Whether one broker cannot read the store when the downloads begin, so that the other replicas finish first.
     pub delays_download: bool,
-    /// Whether a disaster comes early if the newest snapshot ends in the middle of a transaction.
+    /// Whether a disaster comes early if the newest data ends in the middle of a transaction.
     pub cuts_transaction: bool,
 }
 
 impl BackupProfile {
+    /// `remote.log.backup.sparse.interval.ms`, which spans two or three snapshots.
+    pub(in crate::cluster) const SPARSE_INTERVAL_MS: u64 = 2_000;
+
     /// These settings override the ones of [`TieredProfile`].
-    pub(in crate::cluster) fn broker_settings(&self) -> [(String, String); 3] {
-        [
-            (BACKUP_ENABLE, "true"),
-            (DELETED_TOPIC_RETENTION, if self.restores_topic_after_ms.is_some() { "86400000" } else { "0" }),
-            // Each stage of a flush gets a quarter of this time, which is enough for an upload and its commit.
-            ("remote.log.snapshot.interval.ms", "800"),
-        ]
-        .map(|(name, value)| (name.to_owned(), value.to_owned()))
+    pub(in crate::cluster) fn broker_settings(&self) -> Vec<(String, String)> {
+        let numbers = [
+            (DELETED_TOPIC_RETENTION, if self.restores_topic_after_ms.is_some() { 86_400_000 } else { 0 }),
+            (BACKUP_HISTORY, self.history_ms),
+            (SPARSE_HISTORY, self.sparse_history_ms),
+            (SPARSE_INTERVAL, Self::SPARSE_INTERVAL_MS),
+            // A snapshot waits for its cut for three quarters of this time, which is enough for an upload and its commit.
+            ("remote.log.snapshot.interval.ms", 800),
+        ];
+        let settings = numbers.into_iter().map(|(name, value)| (name.to_owned(), value.to_string()));
+        settings.chain([(BACKUP_ENABLE.to_owned(), "true".to_owned())]).collect()
     }
 }
 
@@ -69,6 +96,7 @@ impl Profile {
 
     /// The profile of a seed with that workload and emphasis, and with one restore of the cluster.
     pub fn with_backup(seed: u64, workload: TieredWorkload, emphasis: Emphasis) -> Self {
+        use RestoreTarget::{NewestCut, NewestData, Number, Time};
         let (mut random, usual) = (Random::new(seed ^ 0xbac0), Self::with_tiering(seed, workload, emphasis));
         let tiered = usual.tiered.expect("a run with a store");
         let tiered = TieredProfile {
@@ -79,9 +107,16 @@ impl Profile {
             store_latency_ms: tiered.store_latency_ms.min(20),
             ..tiered
         };
+        let target = random.pick(&[NewestCut, NewestCut, NewestData, Number, Number, Time, Time]);
+        let has_transactions = workload == TieredWorkload::Transactions;
         let loses_power_afterwards = random.per_mille(200);
         let backup = BackupProfile {
             cluster_restores: 1,
+            target,
+            late_steps: random.pick(&[0, 0, 30, 150]),
+            history_ms: random.pick(&[0, 1_500, 3_000, 6_000]),
+            sparse_history_ms: random.pick(&[0, 0, 6_000]),
+            processor_pauses: (has_transactions && random.per_mille(750)).then(|| random.pick(&[0, 10, 40])),
             restores_topic_after_ms: None,
             refills: false,
             copies_within_store: random.per_mille(500),
@@ -91,10 +126,10 @@ impl Profile {
             loses_volume: !loses_power_afterwards && random.per_mille(400),
             long_outage_ms: (workload == TieredWorkload::Records && random.per_mille(600)).then_some((600, 2_800)),
             delays_download: random.per_mille(250),
-            cuts_transaction: workload == TieredWorkload::Transactions && random.per_mille(750),
+            cuts_transaction: has_transactions && target == NewestData && random.per_mille(750),
         };
         // These runs need time for a new chain after the outage, or for several snapshots.
-        let shortest_ms = if backup.long_outage_ms.is_some() || backup.cuts_transaction { 5_000 } else { 1_200 };
+        let shortest_ms = if backup.long_outage_ms.is_some() || has_transactions { 5_000 } else { 1_200 };
         // A reset skips jobs on purpose. Delays and blocked letters would keep the restored queue from draining.
         let adjust = |queue: QueueProfile| QueueProfile {
             resets: false,
@@ -110,9 +145,9 @@ impl Profile {
             // Transactions commit offsets for the first topic.
             topics: usual.topics.max(usize::from(usual.transactions)) + compacted_topics,
             compacted: usual.compacted + compacted_topics,
-            compacts_transactions: workload == TieredWorkload::Transactions
-                && !tiered.starts_tiered
-                && random.per_mille(700),
+            compacts_transactions: has_transactions && !tiered.starts_tiered && random.per_mille(700),
+            // Without an fsync for each write, nothing is promised about transactions after a loss of all power.
+            flushes: usual.flushes || (has_transactions && tiered.loses_all_power && random.per_mille(750)),
             // The checks ignore records that may be deleted.
             deletes_records: usual.deletes_records && random.per_mille(500),
             faults_ms: random.between(shortest_ms, 7_000),

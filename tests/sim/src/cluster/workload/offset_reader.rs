@@ -10,7 +10,7 @@ use super::{ClientMetadata, ClientOutput, Observation};
 use crate::cluster::message::{CallId, Request, Response};
 
 /// The topic of the offsets. It exists in every run: a coordinator deletes the offsets of other topics.
-pub(super) const OFFSET_TOPIC: &str = "topic-0";
+pub(in crate::cluster) const OFFSET_TOPIC: &str = "topic-0";
 
 /// The group whose offsets a transactional id commits.
 pub(in crate::cluster) fn group_of(transactional_id: &str) -> Arc<str> {

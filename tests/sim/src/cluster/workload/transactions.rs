@@ -12,7 +12,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use odradek_groups::{GroupError, GroupResponse, PartitionCommit, TopicCommit, TxnOffsetCommit};
 use odradek_model::{
-    OFFSETS_TOPIC, ProducerIdAndEpoch, TRANSACTIONS_TOPIC, TopicId, TopicIdPartition, TransactionVersion,
+    OFFSETS_TOPIC, Offset, ProducerIdAndEpoch, TRANSACTIONS_TOPIC, TopicId, TopicIdPartition, TransactionVersion,
 };
 use odradek_partition::Acks;
 use odradek_records::{BatchBuilder, BatchOptions};
@@ -388,7 +388,12 @@ impl TransactionalProducer {
                         Request::Produce { key, records: bytes.clone(), acks: Acks::All, transaction }
                     }
                     Content::Offset(transaction) => {
-                        let commit = offset_commit(producer, &transactional_id, *transaction);
+                        let commit = offset_commit(
+                            producer,
+                            group_of(&transactional_id),
+                            OFFSET_TOPIC,
+                            transaction.cast_signed(),
+                        );
                         Request::TransactionalOffsets(TransactionalOffsets { transactional_id, version, commit })
                     }
                 };
@@ -565,21 +570,26 @@ fn failure(error: &dyn Debug, may_be_timeout: bool) -> ClientOutput {
     ClientOutput::Observed(Observation::Transaction(failed))
 }
 
-fn offset_commit(producer: ProducerIdAndEpoch, transactional_id: &str, transaction: u64) -> TxnOffsetCommit {
-    let partition =
-        PartitionCommit { partition: 0, offset: transaction.cast_signed(), leader_epoch: -1, metadata: None };
+/// The commit of an offset for the first partition of a topic.
+pub(super) fn offset_commit(
+    producer: ProducerIdAndEpoch,
+    group_id: Arc<str>,
+    topic: &str,
+    offset: Offset,
+) -> TxnOffsetCommit {
+    let partition = PartitionCommit { partition: 0, offset, leader_epoch: -1, metadata: None };
     TxnOffsetCommit {
         producer,
-        group_id: group_of(transactional_id),
+        group_id,
         generation_id: -1,
         member_id: "".into(),
         group_instance_id: None,
         knows_group_id_not_found: true,
-        topics: vec![TopicCommit { topic: OFFSET_TOPIC.into(), topic_id: TopicId::ZERO, partitions: vec![partition] }],
+        topics: vec![TopicCommit { topic: topic.into(), topic_id: TopicId::ZERO, partitions: vec![partition] }],
     }
 }
 
-fn commit_error(response: &Result<GroupResponse, GroupError>) -> Option<GroupError> {
+pub(super) fn commit_error(response: &Result<GroupResponse, GroupError>) -> Option<GroupError> {
     match response {
         Ok(GroupResponse::CommitInTransaction(response)) => {
             response.topics.iter().flat_map(|topic| &topic.partitions).find_map(|(_, error)| *error)

@@ -2,12 +2,17 @@
 //! Shows a run with backups to its checker. docs/design/testing-simulation.md lists the properties.
 //!
 //! A *disaster* is the loss of the whole cluster, or the deletion of a topic. `disasters` leads the run through them and their
-//! restores, `checks` examines what has come back, and `requests` sends the requests that both need. The checkers of records,
+//! restores, `moments` chooses what they restore, `checks` examines what has come back, `stream` runs the exactly-once
+//! processors, and `requests` sends the requests that they all need.
+//!
+//! The checkers of records,
 //! groups, queues and tiered storage assume that nothing is lost, so they stop at the first disaster.
 
 mod checks;
 mod disasters;
+mod moments;
 mod requests;
+mod stream;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -20,21 +25,22 @@ use odradek_records::Batches;
 use odradek_tiering::keys::ParsedKey;
 use odradek_tiering_tasks::backups::{RestoreChoice, RestoreSource};
 
+use self::moments::RequestedMoment;
 use self::requests::OpenCall;
 use super::World;
 use crate::ViolationKind;
 use crate::cluster::folder::log_folder;
 use crate::cluster::message::{CallId, Response};
 use crate::cluster::observation::ProcessObservation;
-use crate::cluster::oracle::backup::{ClusterHistory, Numbers};
+use crate::cluster::oracle::backup::{CAUGHT_UP_GROUP, ClusterHistory, Numbers};
 use crate::cluster::oracle::{Entry, entries, entries_on_disk};
 use crate::cluster::profile::{RETENTION, WALL_MS};
 use crate::cluster::store::{StoreEvent, parse_full_key};
 use crate::cluster::workload::{Observation, TRANSACTIONAL};
 
-/// Two groups, and how far their offsets are ahead of the acknowledged records. The order of a flush makes offsets above the
-/// restored end rare, so the second group provides them in every run.
-const GROUPS: [(&str, Offset); 2] = [("caught-up", 0), ("ahead", 1_000)];
+/// Two groups, and how far their offsets are ahead of the acknowledged records. A cut has no offsets above its ends
+/// otherwise, so the second group provides them in every run.
+const GROUPS: [(&str, Offset); 2] = [(CAUGHT_UP_GROUP, 0), ("ahead", 1_000)];
 
 #[derive(Debug, Default)]
 pub(in crate::cluster) struct BackupRun {
@@ -49,6 +55,7 @@ pub(in crate::cluster) struct BackupRun {
     /// Whether a chain ended in the middle of a transaction when the last snapshot was sent. No check relies on this.
     snapshot_cuts_transaction: bool,
     history: ClusterHistory,
+    requested: RequestedMoment,
     calls: BTreeMap<CallId, OpenCall>,
     responses: BTreeMap<CallId, Response>,
     /// Counts the requests and the records that the run sends itself.
@@ -78,7 +85,7 @@ impl World {
             // The first restore has to find the only backup by itself.
             choice: RestoreChoice {
                 cluster_id: (source > 0).then(|| cluster_id_after(source)),
-                ..RestoreChoice::default()
+                ..self.backup.requested.choice.clone()
             },
             brokers: self.machines.len(),
             shares_volume: false,
@@ -98,10 +105,10 @@ impl World {
             && !self.backup.has_queue_started
             && self.profile.queue.is_some_and(|queue| queue.starts_at_latest)
         {
-            self.backup.history.finished_jobs.extend(values);
+            self.backup.history.finished_jobs.extend(values.iter().map(|number| (*number, 0)));
         }
         let now_ms = self.wall_ms();
-        self.sim.check(self.backup.history.observe_client(observation, now_ms));
+        self.backup.history.observe_client(observation, now_ms);
     }
 
     pub(super) fn observe_backup(&mut self, id: usize, observation: &ProcessObservation) {
@@ -120,7 +127,12 @@ impl World {
                 self.check_own_key(id, full_key);
                 match parse_full_key(full_key) {
                     ParsedKey::Object(key, name) => self.note_upload(id, key, name, content),
-                    ParsedKey::Snapshot(_) => self.backup.snapshot_cuts_transaction = self.chain_cuts_transaction(),
+                    ParsedKey::Snapshot(name) => {
+                        self.backup.snapshot_cuts_transaction = self.chain_cuts_transaction();
+                        let (snapshot, now_ms) = ((name.number, full_key.as_str()), self.wall_ms());
+                        let outcome = self.backup.history.note_snapshot(snapshot, content, now_ms, &mut self.sim.tally);
+                        self.sim.check(outcome);
+                    }
                     ParsedKey::Substitute(..) | ParsedKey::Probe | ParsedKey::Unknown => {}
                 }
             }
@@ -128,6 +140,7 @@ impl World {
                 for full_key in full_keys {
                     self.check_own_key(id, full_key);
                 }
+                self.check_history(full_keys);
             }
             ProcessObservation::LogStartRaised { key, start, .. }
                 if self
@@ -138,6 +151,10 @@ impl World {
                 self.backup.history.allow_log_start(*key, *start);
             }
             ProcessObservation::CompactionStarted { key, high_watermark, .. } => {
+                let histories = &mut self.backup.history.partitions;
+                histories
+                    .entry(*key)
+                    .and_modify(|history| history.compacted_end = history.compacted_end.max(*high_watermark));
                 self.note_committed_log(id, *key, None, *high_watermark);
             }
             _ => {}
@@ -178,12 +195,16 @@ impl World {
     }
 
     fn note_upload(&mut self, id: usize, key: TopicIdPartition, name: ObjectName, content: &Bytes) {
-        let history = self.backup.history.partitions.get_mut(&key);
-        let Some(history) = history.filter(|history| !history.objects.contains_key(&name.id)) else { return };
+        // The store may copy a known object whose batches it has damaged.
+        if self.backup.history.has_object(key, &name) {
+            return;
+        }
         let batches = match odradek_tiering::decode_object(key, &name, content) {
             Ok((batches, _)) => batches,
             Err(error) => return self.sim.violate(ViolationKind::InvalidObject, format!("{name:?}: {error}")),
         };
+        self.backup.history.note_object(key, name, batches.clone());
+        let Some(history) = self.backup.history.partitions.get_mut(&key) else { return };
         history.objects.insert(name.id, (name, numbers(entries(&batches))));
         let mut open = self.backup.open_transactions.get(&name.previous).cloned().unwrap_or_default();
         for header in Batches::new(&batches).map_while(Result::ok).map(|batch| batch.header) {

@@ -34,7 +34,7 @@ impl World {
             Request::Peer(_, PeerContent::Markers { .. }) => self.profile.late_transaction_writes.1,
             _ => 0,
         };
-        let is_slow_copy = self.is_slow_copy(&request);
+        let (is_slow_copy, step_delay_ms) = (self.is_slow_copy(&request), self.delay_backup_step(&request));
         if self.disturb_tiered_request(caller, to, call, &request) {
             return self.sim.schedule(deadline_ms, Event::CallFails(call));
         }
@@ -56,6 +56,10 @@ impl World {
             // As on a busy broker, or long enough for another coordinator to end the transaction.
             let (soonest, latest) = if self.profile.emphasis == Emphasis::Faultless { (10, 200) } else { (100, 2_000) };
             let arrives = self.sim.random.between(soonest, latest);
+            self.sim.schedule(arrives, Event::MessageArrives { from: caller, to: to.into(), message });
+            return;
+        }
+        if let Some(arrives) = step_delay_ms {
             self.sim.schedule(arrives, Event::MessageArrives { from: caller, to: to.into(), message });
             return;
         }
@@ -111,6 +115,14 @@ impl World {
             self.sim.schedule(arrives, Event::MessageArrives { from, to: to.into(), message });
         }
         false
+    }
+
+    /// Sometimes delays a step of a cut. One delay stays below the step's timeout, but two can break the hold of the commits.
+    fn delay_backup_step(&mut self, request: &Request) -> Option<u64> {
+        let backup = self.profile.backup.filter(|_| matches!(request, Request::Peer(_, PeerContent::BackupStep)))?;
+        let is_late = !self.sim.is_healed() && self.sim.random.per_mille(backup.late_steps);
+        self.sim.tally.add(Happening::BackupStepLate, is_late.into());
+        is_late.then(|| self.sim.random.between(50, 950))
     }
 
     /// Whether to delay the fetch of a follower that catches up, so that it copies for longer than `delete.retention.ms`.

@@ -10,12 +10,12 @@ use crate::cluster::folder::{interrupted_replacements, log_folder};
 use crate::cluster::observation::ProcessObservation;
 use crate::cluster::oracle::{Entry, entries_on_disk};
 use crate::cluster::profile::DELETE_RETENTION;
-use crate::cluster::workload::TRANSACTIONAL;
+use crate::cluster::workload::{STREAM_TOPICS, TRANSACTIONAL};
 
 impl World {
     /// Tells the checkers which topics are compacted, and which ones transactions need.
     pub(super) fn note_topics(&mut self) {
-        for topic in [TRANSACTIONAL, TRANSACTIONS_TOPIC, OFFSETS_TOPIC] {
+        for topic in [TRANSACTIONAL, TRANSACTIONS_TOPIC, OFFSETS_TOPIC].into_iter().chain(STREAM_TOPICS) {
             if let Some(topic) = self.newest_image.topic(topic) {
                 self.oracle.add_transaction_topic(topic.id);
             }

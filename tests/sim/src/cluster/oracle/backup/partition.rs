@@ -56,6 +56,8 @@ pub(in crate::cluster) struct PartitionHistory {
     /// Retention, DeleteRecords or a switch may have deleted the records below this offset, so they are not checked.
     pub(in crate::cluster) highest_start: Offset,
     pub(in crate::cluster) highest_epoch: LeaderEpoch,
+    /// No replica has compacted the records from this offset on.
+    pub(in crate::cluster) compacted_end: Offset,
     /// The end of the last committed chain.
     pub(in crate::cluster) uploaded_end: Offset,
     /// The leader epoch and the high watermark of the last log that was read before an upload.
@@ -139,14 +141,15 @@ impl PartitionHistory {
         promised.map(|(_, offset)| *offset).max().unwrap_or(0)
     }
 
-    /// Checks that a restored log reaches the promised records, has no other records in their places, and lacks the deleted ones.
+    /// Checks that a log with this end reaches the promised records, has no other records in their places, and lacks the deleted ones.
     pub(in crate::cluster) fn check_promised(
         &self,
         point_ms: Timestamp,
+        end: Offset,
         log: &Numbers,
         is_visible: Visibility<'_>,
     ) -> Result<(), Violation> {
-        let (start, end) = (self.promised_start(point_ms), self.restored_end());
+        let start = self.promised_start(point_ms);
         if let Some((offset, _)) = log.range(..start).next() {
             let reason =
                 format!("has offset {offset}, but was deleted below {start} before the recovery point {point_ms}");
@@ -165,22 +168,25 @@ impl PartitionHistory {
         }
     }
 
-    /// Whether the chain of a compacted partition must contain the value that each key had at the chain's end.
-    pub(in crate::cluster) fn promises_keys(&self, state: &BucketState) -> bool {
-        state.phase.is_backup() && self.branch_of_head(state) == 0 && !self.has_unread_log
+    /// Whether a compacted partition must contain the value that each key had at its end. The head of a partition that has become
+    /// tiered may lie within the compacted range, but a cut never does.
+    pub(in crate::cluster) fn promises_keys(&self, state: &BucketState, is_cut: bool) -> bool {
+        (is_cut || state.phase.is_backup() || state.tiered_end() >= self.compacted_end) && !self.has_unread_log
     }
 
-    /// Checks that a log contains exactly the committed records below the end of this state, followed only by markers.
+    /// Checks that a log contains exactly the committed records below the end of its cut, or else of this state, followed only
+    /// by markers.
     pub(in crate::cluster) fn check_prefix(
         &self,
         state: &BucketState,
+        cut_end: Option<Offset>,
         log: &LogContent,
         is_visible: Visibility<'_>,
     ) -> Result<(), Violation> {
         use ViolationKind::{
             RestoredRecordMissing, RestoredRecordsDiffer, TransactionIncomplete, UncommittedRecordRead,
         };
-        let (end, empty) = (state.tiered_end(), Numbers::new());
+        let (end, empty) = (cut_end.unwrap_or(state.tiered_end()), Numbers::new());
         let branch = self.branches.get(&self.branch_of_head(state)).unwrap_or(&empty);
         for (&offset, &number) in log.all.range(self.highest_start..) {
             let is_committed = offset < end && (self.has_unread_log || self.committed.contains(&(offset, number)));
@@ -201,9 +207,19 @@ impl PartitionHistory {
             if let Some(offset) = (start..end).find(|offset| !log.all.contains_key(offset)) {
                 return Err(Violation::new(RestoredRecordMissing, format!("ends at {end}, but lacks offset {offset}")));
             }
-        } else if self.promises_keys(state) {
-            let certain = branch.range(start..end).filter(|(_, number)| is_visible(**number) == Some(true));
-            return check_keys(&newest_by_key(certain), &newest_by_key(log.visible.range(start..end)));
+        } else if self.promises_keys(state, cut_end.is_some()) {
+            // After an unclean election, the checker may not know the branch of a tombstone that it has seen before a compaction.
+            let unplaced =
+                self.committed.range((start, 0)..(end, 0)).filter(|(offset, _)| !branch.contains_key(offset));
+            let tombstones = unplaced.filter(|(_, number)| is_tombstone(*number) && !self.unclean_epochs.is_empty());
+            let doubtful = newest_by_key(tombstones.map(|(offset, number)| (offset, number)));
+            let found = newest_by_key(log.visible.range(start..end));
+            let mut expected =
+                newest_by_key(branch.range(start..end).filter(|(_, one)| is_visible(**one) == Some(true)));
+            expected.retain(|key, newest| {
+                found.contains_key(key) || doubtful.get(key).is_none_or(|other| *other < *newest)
+            });
+            return check_keys(&expected, &found);
         }
         Ok(())
     }
@@ -267,7 +283,7 @@ mod tests {
     fn problem(history: &PartitionHistory, state: &BucketState, records: &[(Offset, u64)]) -> Option<ViolationKind> {
         let all: Numbers = records.iter().copied().collect();
         let log = LogContent { visible: all.clone(), all };
-        history.check_prefix(state, &log, &|_| Some(true)).err().map(|violation| violation.kind)
+        history.check_prefix(state, None, &log, &|_| Some(true)).err().map(|violation| violation.kind)
     }
 
     #[test]
@@ -283,11 +299,25 @@ mod tests {
     }
 
     #[test]
+    fn after_an_unclean_election_only_a_possible_tombstone_excuses_a_missing_key() {
+        let [value, tombstone] = [0, 1].map(|offset: Offset| (offset, number(1, offset as u64, 7, offset == 1)));
+        let mut history =
+            PartitionHistory { is_compacted: true, unclean_epochs: [5].into(), ..PartitionHistory::default() };
+        history.note_committed(Some(5), [value].into());
+        assert_eq!(problem(&history, &backup(2, 5), &[]), Some(ViolationKind::RestoredRecordMissing));
+        history.note_committed(None, [tombstone].into());
+        assert_eq!(problem(&history, &backup(2, 5), &[]), None);
+        let other = (1, number(1, 1, 8, false));
+        history.note_committed(Some(5), [other].into());
+        assert_eq!(problem(&history, &backup(2, 5), &[other]), Some(ViolationKind::RestoredRecordMissing));
+    }
+
+    #[test]
     fn only_records_that_were_deleted_after_the_recovery_point_may_return() {
         let history = PartitionHistory { deletions: vec![(100, 5)], ..PartitionHistory::default() };
         for (point_ms, offset, is_allowed) in [(100, 4, true), (101, 4, false), (101, 5, true)] {
             let log = Numbers::from([(offset, 70)]);
-            assert_eq!(history.check_promised(point_ms, &log, &|_| Some(true)).is_ok(), is_allowed);
+            assert_eq!(history.check_promised(point_ms, 6, &log, &|_| Some(true)).is_ok(), is_allowed);
         }
     }
 

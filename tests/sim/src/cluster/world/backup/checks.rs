@@ -9,49 +9,54 @@ use odradek_records::Batches;
 
 use super::{GROUPS, numbers};
 use crate::cluster::message::{ClientError, Request, Response};
-use crate::cluster::oracle::backup::{LogContent, Numbers};
+use crate::cluster::oracle::backup::{LogContent, Moment, Numbers};
 use crate::cluster::oracle::entries;
 use crate::cluster::process::Process;
 use crate::cluster::workload::queue::{JOBS, Phase, Role, Worker};
-use crate::cluster::workload::{TRANSACTIONAL, group_of, visible_records};
+use crate::cluster::workload::{
+    PROCESSORS, STREAM_OUTPUT, STREAM_REPARTITION, TRANSACTIONAL, group_of, visible_records,
+};
 use crate::cluster::world::World;
 use crate::{Happening, Violation, ViolationKind};
 
 /// The records and the log end of each restored partition.
-type RestoredLogs = BTreeMap<TopicIdPartition, (Numbers, Offset)>;
+type RestoredLogs = BTreeMap<TopicIdPartition, (LogContent, Offset)>;
 
 // === impl World: the steps ===
 
 impl World {
     pub(super) fn check_restored_cluster(&mut self, has_source_lost_offsets: bool) -> Result<(), Violation> {
-        let restore = self.newest_image.cluster_restore().expect("the restore is done");
-        let snapshot_point_ms = restore.origin.recovery_point_ms.unwrap_or(0);
-        let point_ms = self.backup.history.reported_point_ms.max(snapshot_point_ms);
+        let moment = self.check_restored_moment()?;
+        let (moment, point_ms) = (moment.as_deref(), self.backup.history.reported_point_ms);
         self.backup.history.check_metadata(point_ms, &mut self.sim.tally)?;
         // The logs come first, so that their loss of power also shows whether the lowered offsets were fsynced.
-        let logs = self.check_restored_logs(snapshot_point_ms)?;
-        self.check_restored_groups((!has_source_lost_offsets).then_some(point_ms))?;
+        let logs = self.check_restored_logs(moment)?;
+        self.check_restored_groups(moment, (!has_source_lost_offsets).then_some(point_ms))?;
 
         let (mut jobs, mut ends) = (BTreeMap::<TopicIdPartition, Numbers>::new(), Vec::new());
-        self.backup.history.partitions.retain(|key, _| logs.contains_key(key));
-        for (key, (log, log_end)) in logs {
-            let has_jobs = self.topic_name(key) == JOBS;
-            let history = self.backup.history.partitions.get_mut(&key).expect("a known partition");
-            if has_jobs {
+        for (&key, (log, log_end)) in &logs {
+            if self.topic_name(key) == JOBS {
                 // The queue may have finished other jobs at the offsets of the ones that the source had lost.
-                jobs.insert(key, if history.has_restored_old_branch() { Numbers::new() } else { log.clone() });
+                let is_old_branch = self.backup.history.partitions[&key].has_restored_old_branch();
+                jobs.insert(key, if is_old_branch { Numbers::new() } else { log.all.clone() });
             }
-            history.continue_from(log, log_end);
-            ends.push((key, log_end));
+            ends.extend(
+                (![STREAM_REPARTITION, STREAM_OUTPUT].contains(&self.topic_name(key))).then_some((key, *log_end)),
+            );
         }
-        self.backup.history.is_paused = false;
+        let now_ms = self.wall_ms();
+        self.backup.history.continue_from(logs, moment, now_ms);
         let awaited = self.unfinished_jobs(&jobs).len();
         self.sim.tally.add(Happening::RestoredJobAwaited, awaited as u64);
         for (key, log_end) in ends {
             let new = self.write_new_records(key, log_end)?;
             jobs.entry(key).and_modify(|jobs| jobs.extend(new));
         }
+        if self.profile.transactions {
+            self.create_transactions_topic()?;
+        }
         self.drain_restored_queue(&jobs)?;
+        self.finish_restored_stream()?;
         self.sim.tally.note(Happening::ClusterRestored);
         self.sim.tally.add(Happening::ClusterRestoredTwice, (self.backup.destroyed_clusters == 2).into());
         Ok(())
@@ -59,7 +64,7 @@ impl World {
 
     pub(super) fn check_restored_topic(&mut self) -> Result<(), Violation> {
         self.check_last_uploads()?;
-        for (key, (_, log_end)) in self.check_restored_logs(0)? {
+        for (key, (_, log_end)) in self.check_restored_logs(None)? {
             self.write_new_records(key, log_end)?;
         }
         self.sim.tally.note(Happening::TopicRestored);
@@ -135,7 +140,9 @@ impl World {
 // === impl World: records ===
 
 impl World {
-    fn check_restored_logs(&mut self, snapshot_point_ms: Timestamp) -> Result<RestoredLogs, Violation> {
+    /// `moment` is `None` if the restore has taken the heads of the chains.
+    fn check_restored_logs(&mut self, moment: Option<&Moment>) -> Result<RestoredLogs, Violation> {
+        let snapshot_point_ms = moment.map_or(0, |moment| moment.cut.time_ms);
         if self.profile.backup.is_some_and(|backup| backup.loses_power_afterwards) {
             self.lose_power_after_restore();
             self.await_brokers()?;
@@ -150,7 +157,7 @@ impl World {
         let mut logs = RestoredLogs::new();
         for key in self.restored_keys() {
             let log_end = self.await_replicas(key)?;
-            let outcome = self.check_restored_log(key, log_end, snapshot_point_ms);
+            let outcome = self.check_restored_log(key, log_end, moment);
             logs.insert(key, (outcome.map_err(|violation| self.with_partition(key, violation))?, log_end));
         }
         Ok(logs)
@@ -160,8 +167,8 @@ impl World {
         &mut self,
         key: TopicIdPartition,
         log_end: Offset,
-        snapshot_point_ms: Timestamp,
-    ) -> Result<Numbers, Violation> {
+        moment: Option<&Moment>,
+    ) -> Result<LogContent, Violation> {
         let state = self.backup.history.partitions[&key].restored_state();
         let phase = state.map(|state| state.phase);
         let mut logs = if phase == Some(BucketPhase::Tiered(TieredPhase::Active)) {
@@ -171,16 +178,28 @@ impl World {
             self.retry(|world| world.read_all_replicas(key).ok_or_else(unreadable))?
         };
         let (cluster, history) = (&self.backup.history, &self.backup.history.partitions[&key]);
-        let point_ms = cluster.recovery_point(history, snapshot_point_ms);
-        let is_visible = |number: u64| cluster.is_visible(number);
+        let is_incomplete = moment.is_some_and(|moment| moment.cut.incomplete.contains(&key.topic));
+        let point_ms = if is_incomplete {
+            0
+        } else {
+            cluster.recovery_point(history, moment.map_or(0, |moment| moment.cut.time_ms))
+        };
+        let is_visible =
+            |number| moment.map_or_else(|| cluster.is_visible(number), |at| cluster.is_visible_at(at, number));
+        let (end, cut) = (history.restored_end(), moment.and_then(|moment| moment.cut.logs.get(&key)));
+        let cut = cut.filter(|cut| cut.is_protected);
         for log in &logs {
-            if let Some(state) = &state {
-                history.check_prefix(state, log, &is_visible)?;
+            if let Some(cut) = cut {
+                cut.check_restored(end, log)?;
             }
-            history.check_promised(point_ms, &log.all, &is_visible)?;
+            if let Some(state) = &state {
+                history.check_prefix(state, cut.map(|_| end), log, &is_visible)?;
+            }
+            history.check_promised(point_ms, end, &log.all, &is_visible)?;
         }
-        let (log, has_transactions) = (logs.swap_remove(0).all, self.topic_name(key) == TRANSACTIONAL);
-        let has_checked_keys = state.is_some_and(|state| history.promises_keys(&state));
+        let (log, has_transactions) = (logs.swap_remove(0), self.topic_name(key) == TRANSACTIONAL);
+        let has_checked_keys = state.is_some_and(|state| history.promises_keys(&state, cut.is_some()));
+        let knows_outcomes = moment.map_or(!cluster.may_have_lost_transactions, |moment| moment.transactions.is_some());
         let cases = [
             (Happening::PartitionDownloaded, phase == Some(BucketPhase::Backup(BackupPhase::Restoring))),
             (Happening::TieredPartitionRestored, phase == Some(BucketPhase::Tiered(TieredPhase::Active))),
@@ -191,13 +210,13 @@ impl World {
             (Happening::RestoredTransactionEnded, log_end > history.restored_end()),
             (Happening::RestoredKeysChecked, history.is_compacted && has_checked_keys),
             (Happening::RestoredKeysExcused, history.is_compacted && !has_checked_keys),
-            (Happening::RestoredOutcomesChecked, has_transactions && !cluster.may_have_lost_transactions),
-            (Happening::RestoredOutcomesExcused, has_transactions && cluster.may_have_lost_transactions),
+            (Happening::RestoredOutcomesChecked, has_transactions && knows_outcomes),
+            (Happening::RestoredOutcomesExcused, has_transactions && !knows_outcomes),
         ];
         for (happening, applies) in cases {
             self.sim.tally.add(happening, applies.into());
         }
-        self.sim.tally.add(Happening::RestoredRecordChecked, log.range(history.highest_start..).count() as u64);
+        self.sim.tally.add(Happening::RestoredRecordChecked, log.all.range(history.highest_start..).count() as u64);
         Ok(log)
     }
 
@@ -247,15 +266,16 @@ impl World {
 // === impl World: groups and queues ===
 
 impl World {
-    /// Checks that each group continues at or below the first new record, and not above its own last commit. `point_ms` is `None`
-    /// if the source may have lost commits.
-    fn check_restored_groups(&mut self, point_ms: Option<Timestamp>) -> Result<(), Violation> {
+    /// Checks that each group continues at its offset in the cut, but neither above the first new record nor above its own last
+    /// commit. `point_ms` is `None` if the source may have lost commits.
+    fn check_restored_groups(&mut self, moment: Option<&Moment>, point_ms: Option<Timestamp>) -> Result<(), Violation> {
         let mut ends = Vec::new();
         for key in self.restored_keys() {
             ends.push((key, self.await_replicas(key)?));
         }
         let of_transactions = ["single", "other"].map(group_of);
-        let of_transactions = of_transactions.iter().map(|group| (&**group, Offset::MAX));
+        let of_transactions =
+            of_transactions.iter().map(|group| &**group).chain(PROCESSORS).map(|group| (group, Offset::MAX));
         let groups: Vec<(&str, Offset)> = of_transactions.filter(|_| self.profile.transactions).chain(GROUPS).collect();
         for (group, lead) in groups {
             let offsets = self.retry(|world| world.fetch_stable_offsets(group))?;
@@ -266,8 +286,9 @@ impl World {
                     history.commits.iter().filter(|(name, at_ms, _)| *name == group && Some(*at_ms) < point_ms);
                 let promised = commits.map(|(.., offset)| *offset).max().unwrap_or(-1);
                 let highest_sent = point_ms.map_or(Offset::MAX, |_| history.acknowledged_end().saturating_add(lead));
-                let highest = highest_sent.min(log_end);
-                let allowed = promised.min(history.restored_end())..=highest;
+                let in_cut = moment.map(|moment| moment.cut.offset(group, key));
+                let highest = highest_sent.min(log_end).min(in_cut.unwrap_or(Offset::MAX));
+                let allowed = promised.max(in_cut.unwrap_or(-1)).min(history.restored_end())..=highest;
                 if !allowed.contains(&offset) {
                     let kind = if offset > highest {
                         ViolationKind::GroupSkipsRecords
@@ -315,7 +336,7 @@ impl World {
         let (history, mut unfinished) = (&self.backup.history, Vec::new());
         for (key, jobs) in jobs {
             let retained = jobs.range(history.partitions[key].highest_start..);
-            let left = retained.filter(|(_, number)| !history.finished_jobs.contains(*number));
+            let left = retained.filter(|(_, number)| !history.finished_jobs.contains_key(*number));
             unfinished.extend(left.map(|(offset, _)| (*key, *offset)));
         }
         unfinished

@@ -11,10 +11,11 @@ use odradek_metadata::{
     TopicReference,
 };
 use odradek_model::{RESTORE_TOPIC, TRANSACTIONS_TOPIC, TopicId, TopicIdPartition};
+use odradek_tiering_tasks::backups::RestoreChoice;
 use uuid::Uuid;
 
 use crate::cluster::oracle::Oracle;
-use crate::cluster::profile::{BackupProfile, TieredProfile, TieredWorkload};
+use crate::cluster::profile::{BackupProfile, RestoreTarget, TieredProfile, TieredWorkload};
 use crate::cluster::store::REFUSAL_MESSAGE;
 use crate::cluster::verifier::verify;
 use crate::cluster::workload::queue::{JOBS, JobProducer, Phase, QueueClient, Role};
@@ -36,13 +37,14 @@ impl World {
     pub(in crate::cluster) fn run_disasters(&mut self, backup: BackupProfile) -> Result<(), Violation> {
         let switches = self.has_workload(TieredWorkload::Switches) || self.has_workload(TieredWorkload::Compacted);
         self.backup.history.switched_topic = switches.then_some(TieredProfile::TOPIC);
-        self.backup.has_queue_started = true;
+        (self.backup.has_queue_started, self.backup.history.began_ms) = (true, self.wall_ms());
+        self.start_processors();
         self.await_recovery_point()?;
         if backup.refills {
             return self.lose_records_and_refill();
         }
         for _ in 0..backup.cluster_restores {
-            self.work_until_disaster()?;
+            self.work_until_disaster(backup.target)?;
             let has_source_lost_offsets = self.backup.history.may_have_lost_offsets;
             self.replace_cluster();
             self.await_restore()?;
@@ -50,7 +52,7 @@ impl World {
             self.await_recovery_point()?;
         }
         let Some(pause_ms) = backup.restores_topic_after_ms else { return Ok(()) };
-        self.work_until_disaster()?;
+        self.work_until_disaster(RestoreTarget::NewestCut)?;
         self.delete_and_restore_topic(pause_ms)
     }
 
@@ -73,17 +75,17 @@ impl World {
             let reason = format!("the recovery point does not pass {now_ms}: {}", world.describe_backup_status());
             Err(Violation::new(ViolationKind::RecoveryPointStuck, reason))
         })?;
-        self.verify_backup()
+        self.verify_backup(&RestoreChoice::default())
     }
 
-    fn verify_backup(&mut self) -> Result<(), Violation> {
+    fn verify_backup(&mut self, choice: &RestoreChoice) -> Result<(), Violation> {
         self.sim.tally.note(Happening::BackupVerified);
-        let verified = verify(&self.tiered.bucket, self.cluster_id())?;
+        let verified = verify(&self.tiered.bucket, self.cluster_id(), choice)?;
         self.check_reported_losses(&verified)
     }
 
-    /// Lets the clients work under faults, and stops them at the moment of the disaster.
-    fn work_until_disaster(&mut self) -> Result<(), Violation> {
+    /// Lets the clients work under faults, and stops them at the moment of the disaster. Then chooses what to restore.
+    fn work_until_disaster(&mut self, target: RestoreTarget) -> Result<(), Violation> {
         if self.backup.has_had_disaster {
             self.restart_clients();
             let duration_ms = self.sim.random.between(NEXT_DISASTER_MS.0, NEXT_DISASTER_MS.1);
@@ -103,10 +105,14 @@ impl World {
                 // By then, this snapshot has usually arrived, and the next one has not been sent.
                 disaster_at = disaster_at.min(self.sim.now + 100);
             }
+            self.feed_stream();
             let keys = self.permanent_partitions();
             let key = self.sim.random.pick(&keys);
             match self.sim.random.between(0, 19) {
-                0 => self.verify_backup()?,
+                0 => {
+                    let choice = self.choose_moment(target).choice;
+                    self.verify_backup(&choice)?;
+                }
                 1..4 => self.allocate_producer_ids(),
                 4..14 => self.commit_offset(key),
                 14..16 => self.create_acl(),
@@ -114,36 +120,45 @@ impl World {
             }
             self.advance((disaster_at - self.sim.now).min(100))?;
         }
+        let requested = self.choose_moment(target);
         if !self.backup.has_had_disaster {
-            self.put_back_unreplaced_objects()?;
+            self.put_back_unreplaced_objects(&requested.choice)?;
         }
         self.backup.has_had_disaster = true;
         self.tiered.first_final_reader = Some(self.clients.len());
-        self.verify_backup()
+        self.verify_backup(&requested.choice)?;
+        self.backup.requested = requested;
+        Ok(())
     }
 
-    /// Starts new instances of the clients. The worker that has drained a restored queue is still running.
+    /// Starts new instances of the clients. The worker that has drained a restored queue is still running, and so are the processors.
     fn restart_clients(&mut self) {
         if self.profile.queue.is_some() {
             return self.add_queue_client(Role::Producer(JobProducer::default()), Phase::Working);
         }
-        if self.profile.transactions {
-            // The simulated clients send no FindCoordinator, which would create this topic.
-            let topics = vec![NewTopic {
-                name: TRANSACTIONS_TOPIC.to_owned(),
-                id: self.new_topic_id(),
-                partitions: 1,
-                replication_factor: self.machines.len() as i16,
-                assignments: Vec::new(),
-                settings: vec![("cleanup.policy".to_owned(), Some("compact".to_owned()))],
-            }];
-            self.submit_command(ControllerCommand::CreateTopics(CreateTopics {
-                topics,
-                validate_only: false,
-                placement_seed: 0,
-            }));
-        }
         self.add_tiered_clients(Vec::new());
+    }
+
+    /// Creates `__transaction_state` in a restored cluster, since the simulated clients send no FindCoordinator.
+    pub(super) fn create_transactions_topic(&mut self) -> Result<(), Violation> {
+        let settings =
+            [("cleanup.policy", "compact")].into_iter().chain(self.profile.flushes.then_some(("flush.messages", "1")));
+        let topic = NewTopic {
+            name: TRANSACTIONS_TOPIC.to_owned(),
+            id: self.new_topic_id(),
+            partitions: 1,
+            replication_factor: self.machines.len() as i16,
+            assignments: Vec::new(),
+            settings: settings.map(|(name, value)| (name.to_owned(), Some(value.to_owned()))).collect(),
+        };
+        self.retry(|world| {
+            if world.newest_image.topic(TRANSACTIONS_TOPIC).is_some() {
+                return Ok(());
+            }
+            let command = CreateTopics { topics: vec![topic.clone()], validate_only: false, placement_seed: 0 };
+            world.submit_command(ControllerCommand::CreateTopics(command));
+            Err(Violation::new(ViolationKind::ClusterUnavailable, format!("{TRANSACTIONS_TOPIC} cannot be created")))
+        })
     }
 
     pub(super) fn add_queue_client(&mut self, role: Role, phase: Phase) {
@@ -162,7 +177,8 @@ impl World {
     /// Leaves only the bucket, in which late writes and deletions still take effect, and starts a new cluster.
     fn replace_cluster(&mut self) {
         let (before, brokers) = (self.machines.len(), self.sim.random.pick(&[1, 2, 3, 3]));
-        self.sim.trace(|| format!("backup: the cluster is destroyed, and {brokers} new brokers restore it"));
+        let choice = &self.backup.requested.choice;
+        self.sim.trace(|| format!("backup: the cluster is destroyed, and {brokers} new brokers restore {choice:?}"));
         self.sim.tally.add(Happening::WriteOutlivedCluster, self.tiered.bucket.has_pending_changes().into());
         self.sim.tally.add(Happening::RestoredOnFewerBrokers, (brokers < before).into());
         self.sim.tally.add(Happening::RestoredOnMoreBrokers, (brokers > before).into());
@@ -178,6 +194,7 @@ impl World {
         let history = &mut self.backup.history;
         (history.is_paused, history.may_have_lost_offsets) = (true, false);
         history.image = Arc::clone(&self.newest_image);
+        self.backup.requested.snapshots = std::mem::take(&mut history.snapshots);
         self.backup.destroyed_clusters += 1;
         self.backup.stage = None;
         self.profile.brokers = brokers;
@@ -252,7 +269,7 @@ impl World {
             self.await_restore()?;
         }
         self.check_restored_topic()?;
-        self.verify_backup()
+        self.verify_backup(&RestoreChoice::default())
     }
 
     /// `names` contains the id of the deleted topic, and the name of the new one.

@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 //! Watches the requests of clients at the brokers, and sends the run's own requests, which bypass the network.
 
+use bytes::Bytes;
 use odradek_coordinator::journal_partition;
 use odradek_groups::{GroupRequest, GroupResponse, OffsetCommit, PartitionCommit, TopicCommit};
 use odradek_metadata::{AllocateProducerIds, ControllerCommand, ControllerReply, RestoreStage};
@@ -45,13 +46,14 @@ impl World {
     /// Returns whether the other checkers are to see the input.
     pub(in crate::cluster::world) fn note_backup_input(&mut self, input: &Input) -> bool {
         let (Some(_), Input::Requested(from, call, request)) = (self.profile.backup, input) else { return true };
+        let now_ms = self.wall_ms();
         match request {
             Request::Produce { key, records, acks: Acks::All, .. } => {
                 let numbers = entries(records).into_iter().map(|entry| entry.value).collect();
                 self.backup.calls.insert(*call, OpenCall::Produce(*key, numbers));
             }
             Request::Queue(request) => {
-                self.backup.history.note_acknowledgements(request);
+                self.backup.history.note_acknowledgements(request, now_ms);
                 if let QueueRequest::Fetch(connection, _) = request {
                     self.backup.calls.insert(*call, OpenCall::ShareFetch(connection.worker));
                 }
@@ -93,7 +95,7 @@ impl World {
             }
             (Some(OpenCall::ShareFetch(worker)), Response::Queue(QueueResponse::Fetch(fetched))) => {
                 let queue = self.profile.queue.expect("a run with a queue");
-                history.note_deliveries(worker, fetched, queue.delivery_limit);
+                history.note_deliveries(worker, fetched, queue.delivery_limit, at_ms);
             }
             _ => {}
         }
@@ -233,17 +235,30 @@ impl World {
         }
     }
 
-    /// Writes a batch to a restored partition that ends at `log_end`, and returns its records.
-    pub(super) fn write_new_records(&mut self, key: TopicIdPartition, log_end: Offset) -> Result<Numbers, Violation> {
+    /// Returns a batch of new records, and their numbers.
+    fn new_batch(&mut self, count: u64) -> (Bytes, Vec<u64>) {
         let (mut batch, mut numbers) = (BatchBuilder::new(BatchOptions::default()), Vec::new());
-        for index in 1..=NEW_RECORDS {
+        for index in 1..=count {
             self.backup.sequence += 1;
             // Client 0 is the administrator, which writes no records. Workers accept the jobs with high keys.
             let number = record::number(0, self.backup.sequence, record::KEYS - index, false);
             record::append(&mut batch, self.wall_ms(), number, 0);
             numbers.push(number);
         }
-        let records = batch.build();
+        (batch.build(), numbers)
+    }
+
+    /// Sends a batch once, if the partition has a leader, and does not wait for the response.
+    pub(super) fn send_new_records(&mut self, key: TopicIdPartition, count: u64) {
+        if let Some(leader) = self.leader_id(key) {
+            let (records, _) = self.new_batch(count);
+            self.submit(leader, Request::Produce { key, records, acks: Acks::All, transaction: None });
+        }
+    }
+
+    /// Writes a batch to a restored partition that ends at `log_end`, and returns its records.
+    pub(super) fn write_new_records(&mut self, key: TopicIdPartition, log_end: Offset) -> Result<Numbers, Violation> {
+        let (records, numbers) = self.new_batch(NEW_RECORDS);
         let base_offset = self.retry(|world| {
             let request = Request::Produce { key, records: records.clone(), acks: Acks::All, transaction: None };
             match world.ask(world.leader_id(key), request) {

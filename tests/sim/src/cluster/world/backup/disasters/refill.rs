@@ -5,10 +5,12 @@ use std::collections::BTreeMap;
 
 use odradek_metadata::{ControllerCommand, ElectLeaders, ElectionKind};
 use odradek_model::{BackupPhase, BrokerId, BucketState, TopicIdPartition};
+use odradek_tiering_tasks::backups::RestoreChoice;
 
 use super::RESTORE_FAULTS_MS;
 use crate::cluster::oracle::backup::LogContent;
 use crate::cluster::oracle::entries;
+use crate::cluster::profile::RestoreTarget;
 use crate::cluster::world::World;
 use crate::cluster::world::backup::numbers;
 use crate::{Happening, Violation, ViolationKind};
@@ -23,7 +25,7 @@ struct LostPartition {
 
 impl World {
     pub(super) fn lose_records_and_refill(&mut self) -> Result<(), Violation> {
-        self.work_until_disaster()?;
+        self.work_until_disaster(RestoreTarget::NewestCut)?;
         self.end_faults_and_elect()?;
         let keys = self.permanent_partitions();
         let chosen = self.sim.random.pick(&keys);
@@ -53,7 +55,11 @@ impl World {
             self.sim.tally.note(Happening::PartitionDownloaded);
         }
         // A coordinator that has lost its log leaves transactions open in other partitions, and these prevent a cut.
-        if self.profile.transactions { self.verify_backup() } else { self.await_recovery_point() }
+        if self.profile.transactions {
+            self.verify_backup(&RestoreChoice::default())
+        } else {
+            self.await_recovery_point()
+        }
     }
 
     /// A log that survives a loss of power may go beyond its backup. Its later records may then have replaced older values, and
@@ -121,6 +127,6 @@ impl World {
         }
         self.sim.tally.add(Happening::RestoredRecordChecked, log.all.len() as u64);
         let is_visible = |number: u64| lost.visibility.get(&number).copied();
-        self.backup.history.partitions[&key].check_prefix(&lost.state, &log, &is_visible)
+        self.backup.history.partitions[&key].check_prefix(&lost.state, None, &log, &is_visible)
     }
 }

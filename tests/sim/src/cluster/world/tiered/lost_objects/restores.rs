@@ -10,7 +10,7 @@ use odradek_model::{ObjectName, Offset, TopicIdPartition};
 use odradek_tiering::decode_object;
 use odradek_tiering::keys::ParsedKey;
 use odradek_tiering::uploader::Uploader;
-use odradek_tiering_tasks::backups::{Loss, Verified};
+use odradek_tiering_tasks::backups::{Loss, RestoreChoice, Verified};
 
 use crate::cluster::store::{describe_key, describe_object, parse_full_key};
 use crate::cluster::verifier::verify;
@@ -80,10 +80,10 @@ impl World {
     }
 
     /// Runs at the moment of the first disaster. A snapshot that is still on its way may need any object above the newest one's end.
-    pub(in crate::cluster) fn put_back_unreplaced_objects(&mut self) -> Result<(), Violation> {
+    pub(in crate::cluster) fn put_back_unreplaced_objects(&mut self, choice: &RestoreChoice) -> Result<(), Violation> {
         let mut remaining: Vec<_> = self.tiered.lost.objects.keys().cloned().collect();
         while !remaining.is_empty() {
-            let verified = verify(&self.tiered.bucket, self.cluster_id())?;
+            let verified = verify(&self.tiered.bucket, self.cluster_id(), choice)?;
             self.check_reported_losses(&verified)?;
             // A restore copies no approval of unproven objects.
             let has_approval = self.tiered.bucket.objects().values().any(|content| content.starts_with(b"trusted"));
