@@ -196,11 +196,12 @@ fn own_snapshots(parts: &ManagerParts) -> SnapshotReader {
     }
 }
 
-/// Whether the store lists and returns a snapshot, which shows that it has no outage.
+/// Whether the store lists and returns a snapshot, which shows that it has no outage. Retries could outlast the outage that has
+/// just failed a walk, so there are none.
 async fn is_snapshot_readable(bucket: &Bucket) -> bool {
-    let Ok(page) = bucket.with_retries(|| bucket.list(SNAPSHOT_PREFIX, None)).await else { return false };
+    let Ok(page) = bucket.list(SNAPSHOT_PREFIX, None).await else { return false };
     let Some(snapshot) = page.last() else { return false };
-    bucket.with_retries(|| bucket.get(&snapshot.key, 0..1)).await.is_ok()
+    bucket.get(&snapshot.key, 0..1).await.is_ok()
 }
 
 /// Executes a command whose rejection is an obstacle like any other.

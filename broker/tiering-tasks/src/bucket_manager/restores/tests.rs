@@ -320,6 +320,21 @@ async fn a_deleted_topic_returns_under_a_new_id_after_an_outage() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn two_outages_that_each_end_just_after_a_walk_do_not_fail_the_restore_of_a_topic() {
+    let mut test = Test::topic(BucketPhase::Backup(BackupPhase::Uploading), "");
+    let (store, object) = (test.source.store.clone(), test.source.path("old", 3));
+    // The attempts of a walk take 7.5 seconds. The refusal of one object stands for the beginning of the next outage.
+    let outages = async {
+        for (refused, duration_ms) in [("", 7_750), (&*object, 500), ("", 7_500), (&*object, 500)] {
+            store.set_refusal(Some((Operation::Get, refused.to_owned())));
+            tokio::time::sleep(Duration::from_millis(duration_ms)).await;
+        }
+        store.set_refusal(None);
+    };
+    tokio::join!(biased; outages, test.expect(RestoreStage::Done, ""));
+}
+
+#[tokio::test(start_paused = true)]
 async fn the_restore_of_a_topic_fails_unless_its_loss_is_accepted() {
     for (option, stage, end) in [("", RestoreStage::Failed, None), (" accept-loss", RestoreStage::Done, Some(70))] {
         let mut test = Test::topic(BucketPhase::Backup(BackupPhase::Uploading), option);
