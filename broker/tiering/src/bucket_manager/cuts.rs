@@ -12,8 +12,8 @@ use bytes::Bytes;
 use odradek_metadata::records::{RemoveTopicRecord, TieredPartitionRecord};
 use odradek_metadata::{Image, Record, TopicImage};
 use odradek_model::{
-    BackupPhase, BrokerId, BucketPhase, BucketState, LeaderEpoch, LogStart, OFFSETS_TOPIC, Offset, Planted, SHARE_STATE_TOPIC,
-    TieredObjects, Timestamp, TopicId, TopicIdPartition,
+    BackupPhase, BrokerId, BucketPhase, BucketState, LeaderEpoch, LogStart, OFFSETS_TOPIC, Offset, Planted,
+    SHARE_STATE_TOPIC, TieredObjects, Timestamp, TopicId, TopicIdPartition,
 };
 
 use crate::PlantedBug;
@@ -42,7 +42,9 @@ impl FlushStage {
         match topic {
             OFFSETS_TOPIC | SHARE_STATE_TOPIC => Self::Positions,
             "_schemas" => Self::Schemas,
-            _ if phase.is_backup() && (topic.ends_with("offsets") || topic.starts_with("mm2-offsets.")) => Self::ConnectOffsets,
+            _ if phase.is_backup() && (topic.ends_with("offsets") || topic.starts_with("mm2-offsets.")) => {
+                Self::ConnectOffsets
+            }
             _ => Self::Records,
         }
     }

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 //! The first stage of a restore, which checks and copies the objects. It creates no topic before all of them are copied.
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use odradek_metadata::records::{BrokerSettingRecord, TieredClusterRecord, TieredPartitionRecord};

@@ -92,7 +92,8 @@ fn a_new_leader_ends_a_cut_that_waits_for_the_partition_and_a_switch_is_a_shortf
     let cut = cut.finish();
     assert_eq!((**cut.image.bucket_state(KEY).unwrap(), cut.incomplete), (state(0, 20), [KEY.topic].into()));
 
-    let is_short = |first: &Image| OpenCut::new(7, first, image(&state(0, 0), 0), [].into()).unwrap().shortfall().is_some();
+    let is_short =
+        |first: &Image| OpenCut::new(7, first, image(&state(0, 0), 0), [].into()).unwrap().shortfall().is_some();
     assert_eq!([is_short(&Image::empty()), is_short(&image(&state(0, 0), 0))], [false, true]);
 }
 
@@ -109,7 +110,7 @@ fn a_trim_behind_an_open_transaction_costs_only_its_own_topic() {
 #[test]
 fn only_a_short_lived_topic_is_left_out_silently_if_it_is_deleted_before_its_upload() {
     let (with_topic, without) = (open(0, 20).finish(), Cut::new(1, Image::empty().into()));
- for (previous, is_silent) in [(Some(with_topic), false), (None, false), (Some(without), true)] {
+    for (previous, is_silent) in [(Some(with_topic), false), (None, false), (Some(without), true)] {
         let mut cut = open(0, 35);
         cut.observe(&Image::empty(), previous.as_ref()).unwrap();
         assert_eq!(cut.shortfall().is_none(), is_silent);
@@ -119,7 +120,8 @@ fn only_a_short_lived_topic_is_left_out_silently_if_it_is_deleted_before_its_upl
 
 #[test]
 fn positions_are_noted_before_records_and_schemas_after_them() {
-    let stages = ["__consumer_offsets", "connect-offsets", "orders", "_schemas"].map(|topic| FlushStage::of(topic, BACKUP));
+    let stages =
+        ["__consumer_offsets", "connect-offsets", "orders", "_schemas"].map(|topic| FlushStage::of(topic, BACKUP));
     assert_eq!(stages, FlushStage::ALL);
     assert_eq!([SHARE_STATE_TOPIC, "mm2-offsets.a.internal"].map(|topic| FlushStage::of(topic, BACKUP)), stages[..2]);
     assert_eq!(FlushStage::of("carbon-offsets", BucketPhase::Tiered(TieredPhase::Active)), FlushStage::Records);
