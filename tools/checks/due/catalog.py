@@ -107,7 +107,7 @@ SIMULATIONS = [
         "cluster": part(sim(f"--ignored {OTHER_BUGS}"), 10),
         "queues": part(sim("--ignored queues::"), 10),
         "tiered": part(sim("--ignored tiered::"), 5),
-        "backups": part(sim("--ignored backups::"), 5),
+        "backups": part(sim("--ignored backups::"), 10),
     }, **SIM),
     *target("log-model", {
         # From 500 seeds on, each kind of event must occur.

@@ -247,7 +247,7 @@ impl World {
                     settings.extend(tiered.topic_settings(true));
                 }
                 TRANSACTIONAL | queue::JOBS | STREAM_REPARTITION if tiered.starts_tiered => {
-                    settings.extend(tiered.topic_settings(true))
+                    settings.extend(tiered.topic_settings(true));
                 }
                 _ => {}
             }

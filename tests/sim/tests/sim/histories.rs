@@ -59,9 +59,6 @@ fn run_all<P>(
                     if seed >= end.load(Ordering::Relaxed) {
                         return;
                     }
-                    if variable("SIM_MOD").is_some_and(|only| seed % 5 != only as u64) {
-                        continue;
-                    } // TEMP
                     let outcome = catch_unwind(AssertUnwindSafe(|| run(seed, &profile_of(seed), false))).ok();
                     if !take.lock().expect("no panic while it is locked")(seed, outcome) {
                         end.store(0, Ordering::Relaxed);

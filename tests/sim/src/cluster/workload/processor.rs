@@ -248,7 +248,7 @@ impl Processor {
                 ) => self.retry(now),
                 Some(_) => self.restart(now),
             },
-            Response::ConsumerFetch(Ok(fetched)) => self.process(now, fetched, outputs),
+            Response::ConsumerFetch(Ok(fetched)) => self.process(now, &fetched, outputs),
             // auto.offset.reset=earliest
             Response::ConsumerFetch(Err(ClientError::OffsetOutOfRange { start, .. })) if self.position < start => {
                 self.position = start;
@@ -259,7 +259,7 @@ impl Processor {
     }
 
     /// Begins a transaction with the results of the fetched records, if there are any.
-    fn process(&mut self, now: u64, fetched: FetchedRecords, outputs: &mut Vec<ClientOutput>) {
+    fn process(&mut self, now: u64, fetched: &FetchedRecords, outputs: &mut Vec<ClientOutput>) {
         let batches = || Batches::new(&fetched.records).map_while(Result::ok);
         let is_intact = batches().all(|batch| batch.verify().is_ok());
         let (Some(producer), Some(key), true) = (self.producer, self.partition(self.index + 1), is_intact) else {

@@ -43,6 +43,11 @@ impl World {
             let topic = self.newest_image.topic(&loss.topic).filter(|_| !self.backup.has_had_disaster);
             let key = topic.map(|topic| TopicIdPartition { topic: topic.id, partition: loss.partition });
             let problem = match key.filter(|key| self.tiered.lost.objects.values().any(|lost| lost.key == *key)) {
+                // This loss also covers intact records, whose open transactions cannot be aborted without the named object.
+                Some(_) if loss.reason.starts_with("the partition cannot end at the cut") => {
+                    let names_lost = self.tiered.lost.objects.keys().any(|full_key| loss.reason.contains(full_key));
+                    (!names_lost).then(|| "the store has not lost that object".to_owned())
+                }
                 Some(key) => self
                     .find_usable_copy(key, loss, restored_end(verified, &loss.topic, loss.partition))
                     .map(|name| format!("the bucket contains {}", describe_object(&name))),
