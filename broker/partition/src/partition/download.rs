@@ -233,7 +233,36 @@ impl Partition {
         let diverges = chain.end_epoch >= 0
             && last_epoch < Some(head.leader_epoch)
             && self.log.epoch_at(head.end - 1).is_some_and(|epoch| epoch != chain.end_epoch);
-        last_epoch > Some(head.leader_epoch) || (log_end >= head.end && !diverges)
+        // A crash may have ended an earlier download between the head's batches and its markers.
+        let lacks_markers = log_end == head.end && self.log.unstable_transactions().first_open_offset().is_some();
+        last_epoch > Some(head.leader_epoch) || (log_end >= head.end && !diverges && !lacks_markers)
+    }
+
+    /// Aborts the open transactions of a log that is about to lead although it ends below its backup, as it does if a refill is
+    /// given up. Only decided transactions are uploaded, so their coordinators send no further marker, and the producer's next
+    /// commit would also commit the records of an aborted transaction. After an error they are left to the search for
+    /// transactions without a coordinator.
+    pub(super) fn abort_transactions_with_lost_markers(&mut self, leader_epoch: LeaderEpoch) {
+        let Some(TieredObjects { head, .. }) = self.backup.as_deref().and_then(|state| state.objects) else { return };
+        let log_end = self.log.log_end_offset();
+        // A log that has been continued since the last upload may contain transactions that are still running.
+        let is_continued = self.log.epoch_at(log_end - 1) > Some(head.name.leader_epoch);
+        if log_end >= head.name.end || is_continued || head.name.leader_epoch >= leader_epoch {
+            return;
+        }
+        let open = self.log.get().producers().filter(|producer| producer.transaction_start.is_some());
+        let marker = |producer| BatchBuilder::marker(closing_marker(&producer, false), head.created_ms);
+        let markers: Vec<_> = open.map(|producer| (marker(producer), head.created_ms)).collect();
+        if markers.is_empty() {
+            return;
+        }
+        let transactions = markers.len();
+        let error = self.log.get().append_all(markers, leader_epoch).into_iter().find_map(Result::err);
+        let TopicPartition { topic, partition } = &self.id.topic_partition;
+        tracing::warn!(
+            %topic, partition, transactions, error = error.map(tracing::field::display),
+            "the elected replica lacks the markers of transactions; aborting these transactions"
+        );
     }
 
     /// The leader epoch of the last [`Self::begin_refill`], to which [`Self::is_downloaded`] refers.

@@ -114,6 +114,7 @@ impl Partition {
         }
         let elected = Elected { leadership, plans_restart: false, has_matching_batch: false, has_markers: false };
         if self.may_lead(&elected) {
+            self.abort_transactions_with_lost_markers(epochs.0);
             return self.lead(elected.leadership);
         }
         let TopicPartition { topic, partition } = &self.id.topic_partition;
