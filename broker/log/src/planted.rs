@@ -21,6 +21,8 @@ pub enum PlantedBug {
     RepeatedMarkersRefused,
     /// A batch is acknowledged as the duplicate of a batch whose transaction has ended, as in Kafka.
     EndedTransactionsHaveDuplicates,
+    /// A new batch in a restored topic is acknowledged as the duplicate of a batch of the original topic.
+    InheritedBatchesHaveDuplicates,
     /// A truncation drops the index of aborted transactions of its segment.
     AbortedIndexTruncated,
     /// A start does not complete the replacement of segments by a compacted one, which a crash has interrupted.

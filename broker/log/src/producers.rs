@@ -22,7 +22,7 @@ use crate::planted::{Planted, PlantedBug};
 use odradek_model::{
     NO_SEQUENCE, Offset, ProducerEpoch, ProducerId, ProducerIdAndEpoch, Timestamp, TimestampType, TransactionVersion,
 };
-use odradek_records::{BatchHeader, BatchOrigin, ControlRecord, TransactionMarker};
+use odradek_records::{BatchHeader, BatchOrigin, ControlRecord, TransactionMarker, ValidatedBatch};
 use std::collections::BTreeMap;
 
 /// A producer id, and its state before a batch; `None` if there was none.
@@ -107,6 +107,31 @@ impl ProducerStateManager {
             && !state.has_open_transaction()
             && header.producer_epoch >= state.epoch
             && (1..1 << 30).contains(&skipped)
+    }
+
+    /// Whether a client's batch starts a new sequence, although the log contains batches of its producer. A restored topic
+    /// *inherits* the batches of its original, and a producer that is still running begins with 0 in the new topic.
+    ///
+    /// # Errors
+    /// Fails for a later batch that shares only its sequence numbers with an inherited one, since its first batch is missing.
+    pub(crate) fn restarts_inherited_sequence(
+        &self,
+        batch: &ValidatedBatch,
+        is_inherited: impl Fn(Offset) -> bool,
+    ) -> Result<bool, AppendError> {
+        let header = batch.header();
+        let Some(state) = self.states.get(&header.producer_id) else { return Ok(false) };
+        let is_from_client = matches!(batch.origin(), BatchOrigin::Client(_));
+        if !is_from_client || state.epoch != header.producer_epoch || state.has_open_transaction() {
+            return Ok(false);
+        }
+        let is_first = header.base_sequence == 0;
+        match state.find_batch(header.base_sequence, header.last_sequence()) {
+            Some(known) if !is_inherited(known.last_offset) || known.may_be_repeated_by(batch) => Ok(false),
+            Some(_) if !is_first => Err(out_of_order(header, 0)),
+            Some(_) => Ok(true),
+            None => Ok(is_first && state.batches().last().is_some_and(|last| is_inherited(last.last_offset))),
+        }
     }
 
     pub(crate) fn unstable(&self) -> &UnstableTransactions {

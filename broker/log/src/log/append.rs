@@ -17,7 +17,7 @@ use crate::segment::{ActiveParts, Segment};
 use crate::volume_reserve::{BLOCK_BYTES, Space, appended_bytes};
 use bytes::Bytes;
 use odradek_disk::{DiskError, DiskFile, OpenMode};
-use odradek_model::{LeaderEpoch, Offset, Timestamp, TimestampType};
+use odradek_model::{LeaderEpoch, Offset, PARTITION_EPOCH_JUMP, Timestamp, TimestampType};
 use odradek_records::{BatchHeader, BatchOrigin, Batches, ControlRecord, HEADER_BYTES, ValidatedBatch};
 use smallvec::SmallVec;
 use std::hash::{DefaultHasher, Hash, Hasher};
@@ -149,6 +149,21 @@ impl Log {
         Ok(())
     }
 
+    /// A restore raises the leader epoch by more than [`PARTITION_EPOCH_JUMP`], so the epochs show which batches are inherited
+    /// (docs/protocol/backup.md, "Producers that are still running").
+    fn restarts_inherited_sequence(
+        &self,
+        batch: &ValidatedBatch,
+        leader_epoch: LeaderEpoch,
+    ) -> Result<bool, AppendError> {
+        let jumps = leader_epoch / PARTITION_EPOCH_JUMP;
+        if jumps == 0 || self.planted.has(PlantedBug::InheritedBatchesHaveDuplicates) {
+            return Ok(false);
+        }
+        let is_inherited = |offset| self.epochs.epoch_at(offset).unwrap_or(0) / PARTITION_EPOCH_JUMP < jumps;
+        self.producers.restarts_inherited_sequence(batch, is_inherited)
+    }
+
     /// Checks the batch and adds it to the group. Writes the group first if the batch needs a new segment.
     fn append_to_group(
         &mut self,
@@ -159,6 +174,7 @@ impl Log {
     ) -> Result<LogAppendInfo, AppendError> {
         let log_append_time = self.settings.timestamp_type == TimestampType::LogAppendTime;
         if !self.may_follow_gap(&batch)
+            && !self.restarts_inherited_sequence(&batch, leader_epoch)?
             && let Some(duplicate) = self.producers.check(batch.origin(), batch.header(), self.planted)?
         {
             let may_differ_from_original = batch.header().is_transactional() && !duplicate.is_repeated_by(&batch);

@@ -65,6 +65,15 @@ impl BatchMetadata {
         crc.get() == batch.header().crc || crc.get() == self.header_with_append_time(batch).crc
     }
 
+    /// Like [`Self::is_repeated_by`], but compares the timestamps if a snapshot has lost the checksum.
+    pub(crate) fn may_be_repeated_by(&self, batch: &ValidatedBatch) -> bool {
+        if self.checksum.is_some() {
+            self.is_repeated_by(batch)
+        } else {
+            self.timestamp == batch.header().max_timestamp
+        }
+    }
+
     /// Whether a client's batch is known to contain the same records as this one, even if all their timestamps have moved by the
     /// same amount. The records store only their distance from the timestamps in the header.
     pub(crate) fn has_records_of(&self, batch: &ValidatedBatch) -> bool {

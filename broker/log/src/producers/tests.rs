@@ -155,3 +155,26 @@ fn snapshots_have_the_last_batches_and_corrupt_ones_are_rejected() {
         assert_eq!(ProducerStateManager::decode_snapshot(&damaged), None, "damaged at {cut}");
     }
 }
+
+#[test]
+fn only_an_exact_retry_is_the_duplicate_of_an_inherited_batch() {
+    let build = |sequence, timestamp| {
+        let mut builder = BatchBuilder::new(BatchOptions::idempotent(9, 0, sequence));
+        builder.append(timestamp, None, Some(b"v"), &[]);
+        builder.build_validated()
+    };
+    let mut producers = ProducerStateManager::default();
+    for sequence in 0..2 {
+        let mut stored = build(sequence, 1000);
+        stored.assign(sequence.into(), 3, None);
+        producers.update(stored.header(), None, 1000);
+    }
+    let reopened = ProducerStateManager::decode_snapshot(&producers.encode_snapshot()).expect("whole");
+    for producers in [producers, reopened] {
+        let restarts = |sequence, timestamp, is_inherited: bool| {
+            producers.restarts_inherited_sequence(&build(sequence, timestamp), |_| is_inherited).ok()
+        };
+        assert_eq!([restarts(0, 2000, true), restarts(1, 2000, true)], [Some(true), None]);
+        assert_eq!([restarts(1, 1000, true), restarts(2, 2000, true), restarts(0, 2000, false)], [Some(false); 3]);
+    }
+}

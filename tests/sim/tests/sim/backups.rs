@@ -2,16 +2,17 @@
 //! Random histories in which a cluster or a topic is lost, and restored from the bucket. `ODRADEK_BACKUP_SEEDS=from..to` runs
 //! others, and also bounds the search for planted bugs. `histories` has more variables.
 
+use odradek_log::PlantedBug as LogBug;
 use odradek_metadata::PlantedBug as ControllerBug;
 use odradek_partition::PlantedBug as PartitionBug;
 use odradek_server::planted::PlantedBug as ServerBug;
 use odradek_sim::Happening;
 use odradek_sim::ViolationKind::{
-    ClientAdmittedEarly, DeletedKeyRestored, GroupSkipsRecords, HangingTransaction, LeaderEpochReused,
+    ClientAdmittedEarly, ClientStuck, DeletedKeyRestored, GroupSkipsRecords, HangingTransaction, LeaderEpochReused,
     ProducerIdReused, RecoveryPointMissed, RestoreFailed, RestoredRecordMissing, RestoredRecordsDiffer,
     ResultsNotExact, SnapshotIncomplete, TransactionIncomplete, UncommittedRecordRead, WrongMomentRestored,
 };
-use odradek_sim::cluster::Planted::{Controller, Partition, Server, Tiering, Transactions as Coordinator};
+use odradek_sim::cluster::Planted::{Controller, Log, Partition, Server, Tiering, Transactions as Coordinator};
 use odradek_sim::cluster::TieredWorkload::{Records, Transactions};
 use odradek_sim::cluster::{
     BackupProfile, Emphasis, LocalRetention, Planted, Profile, TieredProfile, TieredWorkload, run,
@@ -236,6 +237,7 @@ const SEARCHES: &[Search] = &[
     (Partition(PartitionBug::DownloadWithoutMarkers), with_transactions, &[HangingTransaction]),
     (Partition(PartitionBug::DownloadCommitsAborted), with_transactions, &[UncommittedRecordRead]),
     (Partition(PartitionBug::DownloadNotFlushed), with_power_loss_afterwards, &[RestoredRecordMissing]),
+    (Log(LogBug::InheritedBatchesHaveDuplicates), with_deleted_topic, &[RestoredRecordMissing, ClientStuck]),
     (Server(ServerBug::ClientsDuringRestore), with_records, &[ClientAdmittedEarly]),
 ];
 

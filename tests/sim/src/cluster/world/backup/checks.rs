@@ -66,6 +66,7 @@ impl World {
         self.check_last_uploads()?;
         for (key, (_, log_end)) in self.check_restored_logs(None)? {
             self.write_new_records(key, log_end)?;
+            self.write_as_old_producer(key, log_end)?;
         }
         self.sim.tally.note(Happening::TopicRestored);
         Ok(())

@@ -7,7 +7,7 @@ use odradek_groups::{GroupRequest, GroupResponse, OffsetCommit, PartitionCommit,
 use odradek_metadata::{AllocateProducerIds, ControllerCommand, ControllerReply, RestoreStage};
 use odradek_model::{OFFSETS_TOPIC, Offset, TopicIdPartition};
 use odradek_partition::{Acks, Isolation};
-use odradek_records::{BatchBuilder, BatchOptions};
+use odradek_records::{BatchBuilder, BatchOptions, Batches};
 
 use super::GROUPS;
 use crate::cluster::message::{CallId, ConsumerFetch, QueueRequest, QueueResponse, Request, Response, WorkerId};
@@ -236,8 +236,8 @@ impl World {
     }
 
     /// Returns a batch of new records, and their numbers.
-    fn new_batch(&mut self, count: u64) -> (Bytes, Vec<u64>) {
-        let (mut batch, mut numbers) = (BatchBuilder::new(BatchOptions::default()), Vec::new());
+    fn new_batch(&mut self, count: u64, options: BatchOptions) -> (Bytes, Vec<u64>) {
+        let (mut batch, mut numbers) = (BatchBuilder::new(options), Vec::new());
         for index in 1..=count {
             self.backup.sequence += 1;
             // Client 0 is the administrator, which writes no records. Workers accept the jobs with high keys.
@@ -251,14 +251,34 @@ impl World {
     /// Sends a batch once, if the partition has a leader, and does not wait for the response.
     pub(super) fn send_new_records(&mut self, key: TopicIdPartition, count: u64) {
         if let Some(leader) = self.leader_id(key) {
-            let (records, _) = self.new_batch(count);
+            let (records, _) = self.new_batch(count, BatchOptions::default());
             self.submit(leader, Request::Produce { key, records, acks: Acks::All, transaction: None });
         }
     }
 
     /// Writes a batch to a restored partition that ends at `log_end`, and returns its records.
     pub(super) fn write_new_records(&mut self, key: TopicIdPartition, log_end: Offset) -> Result<Numbers, Violation> {
-        let (records, numbers) = self.new_batch(NEW_RECORDS);
+        self.write_batch(key, log_end, BatchOptions::default())
+    }
+
+    /// Writes the first batch of a producer that has also written to the original of a restored topic, if the log shows one.
+    pub(super) fn write_as_old_producer(&mut self, key: TopicIdPartition, log_end: Offset) -> Result<(), Violation> {
+        let leader = self.leader_id(key).and_then(|id| self.machines[id].process.as_ref());
+        let log = leader.and_then(|leader| leader.read_log(key)).unwrap_or_default();
+        let headers = Batches::new(&log).map_while(Result::ok).map(|batch| batch.header);
+        let Some(last) = headers.filter(|header| header.has_producer_id() && !header.is_transactional()).last() else {
+            return Ok(());
+        };
+        self.write_batch(key, log_end, BatchOptions::idempotent(last.producer_id, last.producer_epoch, 0)).map(drop)
+    }
+
+    fn write_batch(
+        &mut self,
+        key: TopicIdPartition,
+        log_end: Offset,
+        options: BatchOptions,
+    ) -> Result<Numbers, Violation> {
+        let (records, numbers) = self.new_batch(NEW_RECORDS, options);
         let base_offset = self.retry(|world| {
             let request = Request::Produce { key, records: records.clone(), acks: Acks::All, transaction: None };
             match world.ask(world.leader_id(key), request) {
