@@ -231,6 +231,7 @@ impl Round<'_> {
         // In a cluster with backups, the history decides about the snapshots.
         (self.pass != Pass::Whole && matches!(key, ParsedKey::Snapshot(_)))
             || self.sparse.iter().any(|cut| cut.may_need(key))
+            || self.evidence.is_id_reused(key, &self.manager.parts.metadata.image())
     }
 
     async fn delete_replaced(&mut self) -> Result<(), ManagerError> {

@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use odradek_metadata::Image;
+use odradek_metadata::{Image, RestoreStage};
 use odradek_model::{
     BucketState, LeaderEpoch, ObjectName, Planted, SnapshotName, Timestamp, TopicId, TopicIdPartition,
 };
@@ -75,6 +75,22 @@ impl Evidence {
             },
             ParsedKey::Snapshot(name) => name.number < self.snapshot.number,
             ParsedKey::Probe | ParsedKey::Unknown => false,
+        }
+    }
+
+    /// Whether the snapshot calls the object's topic deleted, but its id belongs to another topic in the `current` metadata. The
+    /// metadata forgets a deleted id long before the history does, and the client of a restore may then choose that id again.
+    pub fn is_id_reused(&self, key: &ParsedKey, current: &Image) -> bool {
+        let (ParsedKey::Object(key, _) | ParsedKey::Substitute(key, _)) = key else { return false };
+        let Some(deleted_ms) = self.deleted_topics.get(&key.topic) else { return false };
+        match current.deleted_tiered_topic(key.topic) {
+            Some(deleted) => deleted.deleted_ms != *deleted_ms,
+            None => {
+                current.topic_by_id(key.topic).is_some()
+                    || current
+                        .topic_restore()
+                        .is_some_and(|restore| restore.id == key.topic && restore.stage == RestoreStage::Copying)
+            }
         }
     }
 

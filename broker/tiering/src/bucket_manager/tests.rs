@@ -166,6 +166,28 @@ fn only_proof_lets_a_key_expire() {
 }
 
 #[test]
+fn an_old_deletion_proves_nothing_about_a_new_topic_with_the_same_id() {
+    let (evidence, key) = (Evidence::new(&image(0), SNAPSHOT), ParsedKey::Object(DELETED, live(0)));
+    let id = || Bytes::from(vec![2; 16]);
+    let deleted = |time_ms| DeletedTieredTopicRecord {
+        topic_id: id(),
+        name: "old".into(),
+        deleted_ms: Some(time_ms),
+        ..Default::default()
+    };
+    let created = TopicRecord { id: id(), name: "copy".into(), ..TopicRecord::default() };
+    for (record, is_reused) in [
+        (None::<Record>, false),
+        (Some(deleted(100).into()), false),
+        (Some(deleted(200).into()), true),
+        (Some(created.into()), true),
+    ] {
+        let current = Image::from_records(record, 70, 8, 9).expect("valid records");
+        assert_eq!(evidence.is_id_reused(&key, &current), is_reused);
+    }
+}
+
+#[test]
 fn an_intact_chain_and_uploads_that_may_still_be_committed_need_no_reads() {
     let next_generation = ObjectName { generation: 3, ..live(20) };
     assert!(scan(&[0, 10, 20, 30, 40, 50], &[orphan(40, 51), next_generation]).is_empty());
