@@ -6,7 +6,7 @@ use std::sync::Arc;
 use odradek_coordinator::ClusterMetadata;
 use odradek_metadata::Image;
 use odradek_metadata::setting_values::BrokerLayers;
-use odradek_model::{BrokerId, GROUP_SETTINGS, Offset, TopicId};
+use odradek_model::{BrokerId, GROUP_SETTINGS, Offset, RETENTION_PAUSED, TopicId};
 
 /// Coordinators keep their image, and with it the old state of each partition that has changed since. After the start of a
 /// whole cluster that is a copy of all partitions without their leaders. Below this number it takes less than a megabyte.
@@ -32,6 +32,7 @@ impl MetadataChange {
         });
         let topics: Vec<_> = changed.collect();
         let group_defaults = dynamic_group_defaults(after, broker);
+        let is_retention_paused = has_paused_retention(after, broker);
         let restore_stage = |image: &Image| image.cluster_restore().map(|restore| restore.stage);
         let leaderless = before.leaderless_count();
         let frees_memory = leaderless >= MANY_LEADERLESS_PARTITIONS && after.leaderless_count() < leaderless;
@@ -39,9 +40,12 @@ impl MetadataChange {
             || frees_memory
             || restore_stage(before) != restore_stage(after)
             || after.group_settings_changed_since(before)
-            || group_defaults != dynamic_group_defaults(before, broker);
-        is_changed
-            .then(|| Self { metadata: Arc::new(ImageMetadata { image: Arc::clone(after), group_defaults }), topics })
+            || group_defaults != dynamic_group_defaults(before, broker)
+            || is_retention_paused != has_paused_retention(before, broker);
+        is_changed.then(|| Self {
+            metadata: Arc::new(ImageMetadata { image: Arc::clone(after), group_defaults, is_retention_paused }),
+            topics,
+        })
     }
 }
 
@@ -53,10 +57,17 @@ fn dynamic_group_defaults(image: &Image, broker: BrokerId) -> BTreeMap<&'static 
     dynamic.filter_map(|setting| Some((setting.name, layers.get(setting.default.name)?.to_owned()))).collect()
 }
 
+fn has_paused_retention(image: &Image, broker: BrokerId) -> bool {
+    let without_file = BTreeMap::new();
+    let value = BrokerLayers::new(image, broker, &without_file).get(RETENTION_PAUSED);
+    value.is_some_and(|value| value.trim().eq_ignore_ascii_case("true"))
+}
+
 #[derive(Debug)]
 struct ImageMetadata {
     image: Arc<Image>,
     group_defaults: BTreeMap<&'static str, String>,
+    is_retention_paused: bool,
 }
 
 impl ClusterMetadata for ImageMetadata {
@@ -79,6 +90,10 @@ impl ClusterMetadata for ImageMetadata {
 
     fn is_restoring(&self) -> bool {
         self.image.is_restoring()
+    }
+
+    fn is_retention_paused(&self) -> bool {
+        self.is_retention_paused
     }
 
     fn restored_offsets_retention_ms(&self) -> Option<i64> {

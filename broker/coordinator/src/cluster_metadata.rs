@@ -25,6 +25,11 @@ pub trait ClusterMetadata: Debug + Send + Sync {
         false
     }
 
+    /// Whether a dynamic setting has paused retention, as the restore of a past moment does. Offsets then stay with their records.
+    fn is_retention_paused(&self) -> bool {
+        false
+    }
+
     /// The retention of offsets in the cluster from which this one was restored, if that exceeded the default.
     fn restored_offsets_retention_ms(&self) -> Option<i64> {
         None

@@ -77,8 +77,9 @@ impl GroupCoordinator {
 
     pub(super) fn expire_offsets(&mut self) {
         // During a restore, the members that would keep their offsets alive cannot connect.
-        let is_restoring = self.metadata.as_ref().is_some_and(|metadata| metadata.is_restoring());
-        if self.cleanups.queue.is_empty() && !is_restoring {
+        let is_paused =
+            self.metadata.as_ref().is_some_and(|metadata| metadata.is_restoring() || metadata.is_retention_paused());
+        if self.cleanups.queue.is_empty() && !is_paused {
             self.cleanups.queue.extend(self.groups.keys().map(|id| Cleanup::Expired { group: Arc::clone(id) }));
             self.continue_cleanups();
         }

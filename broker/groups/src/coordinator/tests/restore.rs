@@ -25,6 +25,7 @@ const NOW: MonotonicTime = MonotonicTime(0);
 #[derive(Debug)]
 struct RestoredTopic {
     is_restoring: bool,
+    is_paused: bool,
 }
 
 impl ClusterMetadata for RestoredTopic {
@@ -46,6 +47,10 @@ impl ClusterMetadata for RestoredTopic {
 
     fn is_restoring(&self) -> bool {
         self.is_restoring
+    }
+
+    fn is_retention_paused(&self) -> bool {
+        self.is_paused
     }
 
     fn restored_offsets_retention_ms(&self) -> Option<i64> {
@@ -78,7 +83,7 @@ fn load(offsets: &[Offset], is_restoring: bool) -> GroupCoordinator {
         groups.replay(None, &offset_key("g", "t", partition), Some(&value[..])).unwrap();
     }
     groups.loaded(NOW, 0);
-    groups.set_metadata(Arc::new(RestoredTopic { is_restoring }), None);
+    groups.set_metadata(Arc::new(RestoredTopic { is_restoring, is_paused: false }), None);
     groups
 }
 
@@ -150,13 +155,15 @@ fn the_retention_of_the_source_applies_unless_the_broker_sets_its_own() {
 }
 
 #[test]
-fn offsets_expire_only_after_the_restore() {
+fn offsets_expire_only_after_the_restore_and_the_pause_of_retention() {
     let (mut groups, late) = (load(&[10], true), 4 * GroupSettings::default().offsets_retention_ms);
     groups.tick(MonotonicTime(late), late);
     assert_eq!(groups.offset_count(), 1);
-    groups.set_metadata(Arc::new(RestoredTopic { is_restoring: false }), None);
-    groups.tick(MonotonicTime(2 * late), 2 * late);
-    assert_eq!(groups.offset_count(), 0);
+    for (is_paused, time, left) in [(true, 2 * late, 1), (false, 3 * late, 0)] {
+        groups.set_metadata(Arc::new(RestoredTopic { is_restoring: false, is_paused }), None);
+        groups.tick(MonotonicTime(time), time);
+        assert_eq!(groups.offset_count(), left);
+    }
 }
 
 /// Long after the commits of [`committed`] would have expired.
@@ -168,7 +175,7 @@ fn replayed(log: &[JournalRecord], is_restoring: bool) -> GroupCoordinator {
         groups.replay(None, &record.key, record.value.as_deref()).unwrap();
     }
     groups.loaded(NOW, RESTORED_AT);
-    for effect in groups.set_metadata(Arc::new(RestoredTopic { is_restoring }), None) {
+    for effect in groups.set_metadata(Arc::new(RestoredTopic { is_restoring, is_paused: false }), None) {
         let GroupEffect::Append { token, .. } = effect else { panic!("{effect:?}") };
         assert!(groups.appended(token, Ok(()), NOW, RESTORED_AT).is_empty());
     }
