@@ -133,7 +133,7 @@ impl RestoreClient {
     /// may have passed from one tenant to another. So a tenant restores a deleted topic only if its own account has created it. The
     /// common account is no exception, because the operator creates the topics of all tenants under it.
     pub(crate) fn may_restore(&self, image: &Image, id: TopicId, owner: &Account) -> bool {
-        !self.is_tenant || *owner == self.account || image.topic_by_id(id).is_some()
+        !self.is_tenant || (*owner == self.account && !owner.is_common()) || image.topic_by_id(id).is_some()
     }
 }
 

@@ -11,13 +11,13 @@ use odradek_metadata::records::{
     TopicSettingRecord,
 };
 use odradek_metadata::{
-    AlterBackup, AlterSettings, BrokerSettingsScope, ClusterRestore, CommandProgress, ControllerSettings, Image,
-    OriginalTopic, Record, ResourceChanges, RestoreClient, RestoreOrigin, RestoreRecords, RestoreStage,
-    SettingOperation, SettingsResource, TopicRestore, TypedCommand, decide, typed_reply,
+    AlterBackup, AlterSettings, BrokerSettingsScope, ClusterRestore, CommandProgress, ControllerCommand,
+    ControllerReply, ControllerSettings, Image, OriginalTopic, Record, ResourceChanges, RestoreClient, RestoreOrigin,
+    RestoreRecords, RestoreStage, SettingOperation, SettingsResource, TopicRestore, TypedCommand, decide, typed_reply,
 };
 use odradek_model::{
-    BackupPhase, BucketPhase, BucketState, LogStart, PURGE_TOPIC, RESTORE_TOPIC, SnapshotName, TRANSACTIONS_TOPIC,
-    TieredObjects, TopicId, TopicIdPartition, TopicName,
+    Account, BackupPhase, BucketPhase, BucketState, LogStart, PURGE_TOPIC, RESTORE_TOPIC, SnapshotName,
+    TRANSACTIONS_TOPIC, TieredObjects, TopicId, TopicIdPartition, TopicName,
 };
 use uuid::Uuid;
 
@@ -25,6 +25,8 @@ use crate::edits::edit_text;
 
 const PLAN: SnapshotName = SnapshotName { number: 1, id: 1 };
 const KEPT_ID: TopicId = TopicId(Uuid::from_bytes([3; 16]));
+/// The user who has created the kept topic, and who sends the requests.
+const OWNER: &str = "owner";
 /// Each of these is accepted by a cluster with the [`backup_records`].
 const REQUESTS: [(&str, &str); 5] = [
     (RESTORE_TOPIC, "kept topic-4 04040404040404040404040404040404 at:1 tenant"),
@@ -54,7 +56,7 @@ pub(super) fn backup_records(topic: TopicId) -> Vec<Record> {
     vec![
         backup(topic, 0, Some(objects)),
         backup(topic, 1, None),
-        TopicRecord { id: id(), name: "kept".into(), ..Default::default() }.into(),
+        TopicRecord { id: id(), name: "kept".into(), account: Some(OWNER.into()), ..Default::default() }.into(),
         TopicSettingRecord { topic_id: id(), name: "retention.ms".into(), value: Some("5".into()) }.into(),
         PartitionRecord { topic_id: id(), replicas: vec![2], isr: vec![2], leader: 2, ..Default::default() }.into(),
         backup(KEPT_ID, 0, Some(objects)),
@@ -103,7 +105,9 @@ pub(super) fn check_request(input: &mut Unstructured<'_>, before: &Image) -> Res
         let resource = SettingsResource::Broker(BrokerSettingsScope::AllBrokers);
         let changes = vec![(name.to_owned(), SettingOperation::Set(Some(value.clone())))];
         let resources = vec![ResourceChanges { resource, changes, replace_all: false }];
-        execute(image, AlterSettings { resources, validate_only }).remove(0).1
+        let command =
+            ControllerCommand::from(AlterSettings { resources, validate_only }).for_account(Account::user(OWNER));
+        typed_reply::<AlterSettings>(apply(image, &command)).remove(0).1
     };
     let outcome = send(&mut image, true);
     assert!(outcome.is_ok() || value != valid, "{outcome:?}");
@@ -128,11 +132,15 @@ pub(super) fn check_request(input: &mut Unstructured<'_>, before: &Image) -> Res
 }
 
 fn execute<C: TypedCommand>(image: &mut Image, command: C) -> C::Reply {
-    let (decision, epoch) = (decide(image, &ControllerSettings::default(), &command.into(), 2), image.epoch());
+    typed_reply::<C>(apply(image, &command.into()))
+}
+
+fn apply(image: &mut Image, command: &ControllerCommand) -> ControllerReply {
+    let (decision, epoch) = (decide(image, &ControllerSettings::default(), command, 2), image.epoch());
     for record in &decision.records {
         image.apply_mut(epoch, record).expect("the controller writes only valid records");
     }
-    typed_reply::<C>(decision.reply)
+    decision.reply
 }
 
 /// The name, the id and the number of partitions of each topic that a restore brings back.

@@ -102,7 +102,8 @@ impl Cluster {
         copied_command(OriginalTopic::kept(&self.image, deleted).expect("kept"))
     }
 
-    /// Whether the controller accepts this request of the user, which the broker has marked as a tenant's.
+    /// Whether the controller accepts this request of the user, which the broker has marked as a tenant's. An empty name stands
+    /// for a client without authentication.
     fn accepts_from_tenant(&mut self, user: &str, request: &str) -> bool {
         let resources = vec![ResourceChanges {
             resource: SettingsResource::Broker(BrokerSettingsScope::AllBrokers),
@@ -113,7 +114,7 @@ impl Cluster {
             replace_all: false,
         }];
         let command = ControllerCommand::from(AlterSettings { resources, validate_only: false });
-        self.takes_effect(command.for_account(Account::user(user)))
+        self.takes_effect(command.for_account(Account::from_name(Some(user).filter(|name| !name.is_empty()))))
     }
 
     /// The topic `t` as a cut would contain it now.
@@ -523,7 +524,7 @@ fn a_tenant_restores_no_former_topic_of_another_account() {
         let original = OriginalTopic { account: Account::from_name(owner), ..cluster.cut_of_topic() };
         if is_deleted {
             cluster.delete_topic();
-            assert!(!cluster.accepts_from_tenant("alice", &request));
+            assert!(!cluster.accepts_from_tenant("alice", &request) && !cluster.accepts_from_tenant("", &request));
             cluster.topic("t", &[&[1, 2, 3]], &[]);
         }
         assert!(cluster.accepts_from_tenant("alice", &format!("{request} at:50")));
