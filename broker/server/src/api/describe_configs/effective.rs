@@ -14,7 +14,7 @@ use crate::broker::Broker;
 /// Kafka's names of the security protocols, by their ids.
 const SECURITY_PROTOCOLS: [&str; 4] = ["PLAINTEXT", "SSL", "SASL_PLAINTEXT", "SASL_SSL"];
 
-/// Replaces the default of the table with the one that a new topic gets in this cluster.
+/// Replaces the default of the table with the one that a new topic gets in this cluster, or with the stored length of the history.
 pub(super) fn resolve_default(broker: &Broker, image: &Image, name: &str, value: &mut SettingValue) {
     let default = match name {
         "default.replication.factor" => default_replication_factor(image).to_string(),
@@ -23,7 +23,10 @@ pub(super) fn resolve_default(broker: &Broker, image: &Image, name: &str, value:
             let replicas = configured.unwrap_or_else(|| default_replication_factor(image).into());
             default_min_isr_for_replicas(replicas as usize).to_string()
         }
-        _ => return,
+        _ => match image.bucket().history_settings.get(name) {
+            Some(stored) => stored.to_string(),
+            None => return,
+        },
     };
     for synonym in value.synonyms.iter_mut().filter(|synonym| synonym.source == Source::Default) {
         synonym.value.clone_from(&default);
