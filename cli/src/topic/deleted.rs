@@ -124,7 +124,7 @@ pub(super) async fn restore(client: &mut Client, output: Output, arguments: Rest
         None => deleted_topic::start_restore(client, &Selection { name, id }, &target, accept_loss).await?,
     };
     let started = Instant::now();
-    let mut restored = wait_for_restore(client, &target, id, timeout).await?;
+    let mut restored = wait_for_restore(client, &target, id, timeout, &describe_waiting(at)).await?;
     let mut found = wait_for_groups(client, id, timeout.saturating_sub(started.elapsed()).min(GROUPS_TIMEOUT)).await;
     client.await_partitions(&target, i32::try_from(restored.partitions.len().max(1))?).await;
     if with_offsets {
@@ -160,11 +160,21 @@ async fn wait_for_groups(client: &mut Client, id: HexId, timeout: Duration) -> R
     RestoredGroups { problem: Some(problem), ..RestoredGroups::default() }
 }
 
+/// How to go on after a timeout. A relative time would name another moment when the command is repeated.
+fn describe_waiting(at_ms: Option<i64>) -> String {
+    let moment = at_ms.map(|at_ms| format!(" with --at {}", format_time(at_ms))).unwrap_or_default();
+    format!(
+        "repeat this command{moment} to wait longer. Once the restore has ended, the console's page Backup shows the offsets \
+         of the groups"
+    )
+}
+
 async fn wait_for_restore(
     client: &mut Client,
     name: &TopicName,
     id: HexId,
     timeout: Duration,
+    advice: &str,
 ) -> Result<RestoredTopic> {
     let (started, mut reported, mut progress) = (Instant::now(), Instant::now(), Progress::default());
     loop {
@@ -184,10 +194,7 @@ async fn wait_for_restore(
                 "the outcome of the restore is unknown, so check it with `odradek topic describe {name}`: {error}"
             ),
         }
-        ensure!(
-            started.elapsed() < timeout,
-            "topic {name} is not restored yet, but the cluster continues; repeat this command to wait longer"
-        );
+        ensure!(started.elapsed() < timeout, "topic {name} is not restored yet, but the cluster continues; {advice}");
         tokio::time::sleep(POLL_INTERVAL).await;
     }
 }

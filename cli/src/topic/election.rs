@@ -78,6 +78,13 @@ fn describe_losses(plan: &Leaderless) -> String {
             |point_ms| format!("The bucket has all records from before the recovery point, {}.", time(point_ms)),
         ));
     }
+    if plan.partitions.iter().any(|one| one.bucket.is_none_or(|copy| copy.tiered)) {
+        notes.push(
+            "If a topic had a backup until recently, for example before it became tiered, the history may contain more of \
+             its records. `odradek topic restore TOPIC --at TIME --as NEW` copies them."
+                .to_owned(),
+        );
+    }
     notes.extend(plan.partitions.iter().flat_map(describe_groups_ahead));
     notes.extend_from_slice(&plan.missing);
     table + &output::notes(&notes)
@@ -88,6 +95,8 @@ fn describe_groups_ahead(partition: &LeaderlessPartition) -> impl Iterator<Item 
     let end = partition.bucket.map_or(0, |copy| copy.end);
     partition.groups_ahead.iter().map(move |group| {
         let reset = Command::new("group reset").argument(group).option("--topic", &name).option("--to", end.to_string());
-        format!("Group {group} has read further in {name}, and may skip new records. Stop it, and after the election run `{reset}`.")
+        format!("Group {group} has read further in {name}, and may skip new records. Stop it, and after the election run `{reset}`, \
+             or choose a later offset if the elected replica has kept more records."
+)
     })
 }

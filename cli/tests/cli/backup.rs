@@ -9,6 +9,7 @@ use serde_json::{Value, json};
 use tempfile::TempDir;
 
 use crate::http::{Console, NOTHING};
+use crate::lag::with_client;
 use crate::process::{Dev, error_line, run};
 use crate::queues::{await_jobs, work};
 use crate::tiered_storage::{start, start_error, status};
@@ -286,6 +287,32 @@ fn a_deleted_topic_can_be_restored_until_it_is_purged() {
     for topic in ["invoices", "copy"] {
         assert_eq!(dev.ok(&["consume", topic, "--exit-at-end"]), "a\nb\n");
     }
+}
+
+#[test]
+fn a_topic_that_is_deleted_while_it_becomes_tiered_returns_by_the_advised_command() {
+    let folder = tempfile::tempdir().unwrap();
+    let url = format!("file://{}", folder.path().display());
+    let small_objects = "--set=remote.log.object.bytes=65536";
+    let dev = start(&["--all-topics", "--tiered-storage", &url, ONE_OFFSETS_PARTITION, small_objects]);
+    for _ in 0..6 {
+        dev.ok_with(&["produce", "invoices", "--create"], &vec![b'x'; 100_000]);
+    }
+    wait_for_backup(&dev);
+    // The first object uses up the allowance of a day, so the others are not uploaded again.
+    with_client(&dev, async |client| {
+        client.set_cluster_setting("remote.log.manager.copy.max.bytes.per.second", "1").await.unwrap();
+    });
+    dev.ok(&["topic", "alter", "invoices", "--set=remote.storage.enable=true", "--yes"]);
+    wait_until("the topic is tiered", || status(&dev)["topics"].as_array().is_some_and(|topics| !topics.is_empty()));
+    dev.ok(&["topic", "delete", "invoices", "--yes"]);
+    with_client(&dev, async |client| {
+        client.unset_cluster_setting("remote.log.manager.copy.max.bytes.per.second").await.unwrap();
+    });
+    let said = dev.ok(&["topic", "restore", "invoices"]);
+    let advice = said.split('`').find(|part| part.contains("--at")).unwrap_or_else(|| panic!("{said}"));
+    dev.ok(&advice.split(' ').skip(1).collect::<Vec<_>>());
+    assert_eq!(dev.records("NEW", &[]).len(), 6);
 }
 
 #[test]

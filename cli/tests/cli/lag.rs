@@ -33,12 +33,17 @@ fn start() -> Dev {
 /// Unlike `odradek group reset`, commits any offset.
 fn commit(dev: &Dev, group: &str, topic: &str, partition: i32, offset: i64) {
     let offsets = BTreeMap::from([(TopicPartition { topic: TopicName::new(topic).unwrap(), partition }, offset)]);
+    with_client(dev, async |client| client.reset_offsets(group, &offsets).await.unwrap());
+}
+
+/// Does what no command can do.
+pub(crate) fn with_client(dev: &Dev, work: impl AsyncFnOnce(&mut Client)) {
     tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap().block_on(async {
         let mut client =
             Client::connect(ClientConfig::plaintext(dev.bootstrap().split(',').map(str::to_owned).collect()))
                 .await
                 .unwrap();
-        client.reset_offsets(group, &offsets).await.unwrap();
+        work(&mut client).await;
     });
 }
 

@@ -2,7 +2,7 @@
 //! Carries the default retention in the brokers' configuration files through a backup. A restored cluster without those
 //! files would otherwise delete all records that are older than a week.
 
-use odradek_model::{BrokerSetting, TopicDefaults, TopicOverrides, TopicSettings};
+use odradek_model::{BrokerSetting, RETENTION_PAUSED, TopicDefaults, TopicOverrides, TopicSettings};
 
 use super::{BrokerSettingsScope, Image};
 use crate::{BrokerSettings, Record};
@@ -23,7 +23,9 @@ impl Image {
         let default = BrokerSetting::find(OFFSETS_RETENTION).and_then(|setting| setting.number(setting.default));
         let minutes = configured.configured_number(OFFSETS_RETENTION).or(self.restored_offsets_retention_minutes());
         let for_offsets = minutes.filter(|_| minutes > default).map(|minutes| (OFFSETS_RETENTION, minutes.to_string()));
-        for (name, value) in for_topics.chain(for_offsets) {
+        let is_paused = configured.configured_number(RETENTION_PAUSED).is_some_and(|value| value != 0);
+        let pause = is_paused.then(|| (RETENTION_PAUSED, "true".to_owned()));
+        for (name, value) in for_topics.chain(for_offsets).chain(pause) {
             let record = BrokerSettingsScope::AllBrokers.record(&format!("{FILE_PREFIX}{name}"), Some(value));
             image.apply_mut(self.epoch, &record.into()).expect("a setting of all brokers always applies");
         }
@@ -52,6 +54,15 @@ impl Image {
         let value =
             self.broker_settings(BrokerSettingsScope::AllBrokers)?.get(&format!("{FILE_PREFIX}{OFFSETS_RETENTION}"))?;
         value.parse::<i32>().ok().filter(|minutes| *minutes > 0).map(i64::from)
+    }
+
+    /// Whether this snapshot's file defaults have paused retention, and no dynamic setting has overridden them.
+    pub fn saved_retention_pause(&self) -> bool {
+        let is_set =
+            |scope, name: &str| self.broker_settings(scope).is_some_and(|settings| settings.contains_key(name));
+        is_set(BrokerSettingsScope::AllBrokers, &format!("{FILE_PREFIX}{RETENTION_PAUSED}"))
+            && !is_set(BrokerSettingsScope::AllBrokers, RETENTION_PAUSED)
+            && !is_set(BrokerSettingsScope::Operator, RETENTION_PAUSED)
     }
 
     /// The source's `offsets.retention.minutes`, which applies to the brokers of a restored cluster that do not set their own. It
@@ -111,6 +122,18 @@ mod tests {
         let restore = crate::ClusterRestore { stage: crate::RestoreStage::Done, plan: None, loaded: 0, origin };
         image.apply_mut(image.epoch(), &restore.record()).expect("a valid record");
         assert_eq!((saved(&image, &[]), saved(&image, &[(OFFSETS_RETENTION, "5")])), (Some(20_000), None));
+    }
+
+    #[test]
+    fn a_pause_of_retention_is_saved_unless_a_dynamic_setting_overrides_it() {
+        let is_saved = |image: &Image, value| {
+            image.with_file_defaults(&file(&[(RETENTION_PAUSED, value)])).saved_retention_pause()
+        };
+        let mut image = Image::default();
+        assert!(is_saved(&image, "true") && !is_saved(&image, "false"));
+        let record = BrokerSettingsScope::AllBrokers.record(RETENTION_PAUSED, Some("false".to_owned()));
+        image.apply_mut(image.epoch(), &record.into()).expect("a valid record");
+        assert!(!is_saved(&image, "true"));
     }
 
     #[test]

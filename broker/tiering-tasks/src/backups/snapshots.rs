@@ -190,7 +190,10 @@ impl SnapshotReader {
             }
         }
         match &mut outcome {
-            Ok(Snapshot { info, .. }) => info.warnings = describe_shortcomings(info, at_ms, newest_ms),
+            Ok(Snapshot { info, image, incomplete, .. }) => {
+                info.warnings = describe_shortcomings(info, at_ms, newest_ms);
+                info.warnings.extend(describe_incomplete(image, incomplete));
+            }
             Err(BackupError::Choice(message) | BackupError::Unreadable(message)) => {
                 let advice = match self.first_usable(&listed[index + 1..]).await? {
                     Some(usable) if at_ms.is_some() => advise_moment(&usable),
@@ -344,6 +347,15 @@ pub fn parse_time(text: &str) -> Option<Timestamp> {
 fn advise_moment(usable: &SnapshotInfo) -> String {
     let time = usable.cut_ms().map(|time_ms| format!(", or the time {}", format_time(time_ms)));
     format!("to restore an earlier moment, specify snapshot {}{}", usable.number, time.unwrap_or_default())
+}
+
+/// The warning about the topics whose records a cut has given up.
+fn describe_incomplete(image: &Image, incomplete: &BTreeSet<TopicId>) -> Option<String> {
+    let first = &incomplete.iter().find_map(|id| image.topic_by_id(*id))?.name;
+    Some(format!(
+        "some topics lack records of this moment ({} in total), such as {first}; another moment may be complete",
+        incomplete.len()
+    ))
 }
 
 /// How the chosen snapshot falls short of what a person may expect. `newest_ms` is the time of the newest snapshot, if the choice

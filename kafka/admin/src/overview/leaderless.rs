@@ -129,7 +129,7 @@ impl Survey<'_> {
             for offset in &group.partitions {
                 let key = (&offset.topic, offset.partition);
                 if let Ok(index) = partitions.binary_search_by(|one| (&one.topic, one.partition).cmp(&key))
-                    && partitions[index].bucket.is_some_and(|copy| offset.committed > Some(copy.end))
+                    && offset.committed > Some(partitions[index].bucket.map_or(0, |copy| copy.end))
                 {
                     partitions[index].groups_ahead.push(group.name.clone());
                 }

@@ -94,3 +94,14 @@ async fn a_choice_that_may_surprise_has_a_warning() {
     upload(&source, 51, None);
     expect(None, false, 50, "the newest snapshots have no consistent cut").await;
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_cut_that_has_given_up_records_of_a_topic_has_a_warning() {
+    let (source, keys) = source_with_history([1]);
+    let incomplete = source.image.topics().map(|topic| topic.id).collect();
+    let cut = Cut { incomplete, ..Cut::new(MINUTE_MS, Arc::new(source.image.clone())) };
+    let name = SnapshotName { number: 1, id: 1 };
+    source.store.insert(&keys[0], encode_snapshot(&source.image, name, MINUTE_MS, true, Some(&cut)));
+    let (_, warning) = choose(&source, None, false).await.unwrap();
+    assert!(warning.contains("lack records of this moment (1 in total), such as t;"), "{warning}");
+}

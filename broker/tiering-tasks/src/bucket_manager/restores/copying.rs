@@ -131,7 +131,8 @@ async fn upload_plan(
     let encode = move || {
         let epoch = image.epoch();
         let applied = changes.iter().try_for_each(|record| image.apply_mut(epoch, record));
-        if may_pause && (names_moment || would_expire(&image, &settings.topic_defaults, age_ms)) {
+        let was_paused = image.saved_retention_pause();
+        if may_pause && (names_moment || was_paused || would_expire(&image, &settings.topic_defaults, age_ms)) {
             let pause =
                 BrokerSettingRecord { broker_id: -1, name: RETENTION_PAUSED.into(), value: Some("true".into()) };
             image.apply_mut(epoch, &pause.into()).expect("a setting of all brokers always applies");
@@ -233,7 +234,9 @@ pub(super) async fn copy_topic(manager: &BucketManager, id: TopicId) -> Result<(
     }
     let states =
         chains.iter().map(|chain| outcome.shortened.get(&chain.key).copied().unwrap_or(*chain.state)).collect();
-    let (losses, placement_seed) = (loss_messages(&outcome), parts.random.number());
+    let (mut losses, placement_seed) = (loss_messages(&outcome), parts.random.number());
+    let missed = Box::pin(moment::describe_fuller_backups(parts, &restore, &chains)).await;
+    losses.extend(missed.iter().map(|message| truncate(message)).take(MAX_RESTORE_MESSAGES - losses.len()));
     match alter_backup(parts, AlterBackup::CreateTopic { id, original, states, losses, placement_seed }).await? {
         Ok(_) => Ok(()),
         Err(reason) => fail_topic(manager, id, &reason).await,

@@ -114,7 +114,7 @@ async fn search(manager: &BucketManager, id: TopicId, found: &Mutex<RestoredGrou
     let original = snapshot.image.topic_by_id(restore.deleted).expect("the cut contains the topic");
     // The topic is created for the first group.
     let Some(journals) = snapshot.image.topic(OFFSETS_TOPIC) else { return Ok(()) };
-    if !journals.is_protected() {
+    if !journals.is_protected() || snapshot.incomplete.contains(&journals.id) {
         return Err(format!("the backup did not protect {OFFSETS_TOPIC} at that time"));
     }
     if original.partitions.len() > restore.ends.len() {
@@ -138,7 +138,7 @@ async fn search(manager: &BucketManager, id: TopicId, found: &Mutex<RestoredGrou
 }
 
 /// The cut from which the records come, or for a deleted topic the newest cut that contains it.
-async fn find_cut(parts: &ManagerParts, restore: &TopicRestore) -> Result<Snapshot, String> {
+pub(super) async fn find_cut(parts: &ManagerParts, restore: &TopicRestore) -> Result<Snapshot, String> {
     let deleted_ms = |image: &Image| image.deleted_tiered_topic(restore.deleted).map(|topic| topic.deleted_ms);
     let snapshot = restore.moment.as_ref().and_then(|moment| moment.snapshot);
     let mut choice = RestoreChoice { snapshot, at_ms: deleted_ms(&parts.metadata.image()), ..RestoreChoice::default() };

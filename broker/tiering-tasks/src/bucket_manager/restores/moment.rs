@@ -2,13 +2,15 @@
 //! Finds a topic in the cut of a past moment, in the cluster's own bucket.
 //!
 //! In each result, the outer error is an obstacle that passes by itself. The inner error is the reason why the restore fails.
-use odradek_metadata::{AlterBackup, Image, OriginalTopic, PastMoment};
+use odradek_metadata::{AlterBackup, Image, MAX_RESTORE_MESSAGES, OriginalTopic, PastMoment, TopicRestore};
 use odradek_model::TopicId;
 use odradek_tiering::keys::topic_prefix;
 use tracing::info;
 
+use super::groups::find_cut;
 use super::{is_snapshot_readable, own_snapshots};
 use crate::backups::snapshots::{Snapshot, format_time};
+use crate::backups::walk::PartitionChain;
 use crate::backups::{BackupError, RestoreChoice};
 use crate::bucket_manager::requests::{Listing, alter_backup};
 use crate::bucket_manager::{ManagerError, ManagerParts};
@@ -67,7 +69,8 @@ pub(super) async fn read_topic(
             return Ok(Err(error.to_string()));
         }
     };
-    let is_protected = snapshot.image.topic(moment.topic.as_str()).is_some_and(|topic| topic.is_protected());
+    let topic = snapshot.image.topic(moment.topic.as_str());
+    let is_protected = topic.is_some_and(|topic| topic.is_protected() && !snapshot.incomplete.contains(&topic.id));
     Ok(match OriginalTopic::in_cut(&snapshot.image, &moment.topic) {
         Some(original) if is_protected => Ok(TopicInCut { original, snapshot }),
         other => Err(describe_absence(&parts.metadata.image(), moment, &snapshot, other.is_some())),
@@ -85,6 +88,34 @@ pub(super) async fn describe_expiry(parts: &ManagerParts, moment: &PastMoment) -
             format_time(moment.recovery_point_ms)
         )
     }))
+}
+
+/// A message for each partition of a deleted topic whose old backup went further than its tiered objects. If a topic is deleted
+/// soon after it has become tiered, only the last cut still contains that backup. The search for the offsets of groups reads the same
+/// cut, and reports it if that fails.
+pub(super) async fn describe_fuller_backups(
+    parts: &ManagerParts,
+    restore: &TopicRestore,
+    chains: &[PartitionChain],
+) -> Vec<String> {
+    if restore.moment.is_some() || chains.iter().all(|chain| chain.state.phase.is_backup()) {
+        return Vec::new();
+    }
+    let Ok(cut) = Box::pin(find_cut(parts, restore)).await else { return Vec::new() };
+    let time = format_time(cut.info.recovery_point_ms.unwrap_or(0));
+    let describe = |PartitionChain { topic, key, state, .. }: &PartitionChain| {
+        let backup = cut.image.bucket_state(*key).filter(|old| old.phase.is_backup() && !state.phase.is_backup())?;
+        let (first, end) = (state.tiered_end(), cut.ends.get(key).map_or(backup.tiered_end(), |cut| cut.end));
+        (first < end).then(|| {
+            format!(
+                "{topic}-{}: offsets {first} to {} were not yet tiered; `odradek topic restore {topic} --at {time} --as NEW` \
+                 brings them back",
+                key.partition,
+                end - 1
+            )
+        })
+    };
+    chains.iter().filter_map(describe).take(MAX_RESTORE_MESSAGES).collect()
 }
 
 fn describe_absence(current: &Image, moment: &PastMoment, snapshot: &Snapshot, exists: bool) -> String {
