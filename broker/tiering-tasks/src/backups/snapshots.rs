@@ -9,7 +9,7 @@ use std::fmt::Display;
 use std::sync::Arc;
 
 use odradek_metadata::{Image, RestoreRecords};
-use odradek_model::{SnapshotName, Timestamp, TopicId, TopicIdPartition, check_format};
+use odradek_model::{BucketState, Offset, SnapshotName, Timestamp, TopicId, TopicIdPartition, check_format};
 use odradek_platform::threads::on_blocking_thread;
 use odradek_tiering::bucket_manager::{
     CutEnd, SNAPSHOT_HEADER_BYTES, SnapshotHeader, SnapshotKind, decode_cut, decode_snapshot, decode_snapshot_header,
@@ -43,11 +43,25 @@ pub(crate) struct Snapshot {
     pub(crate) image: Arc<Image>,
     /// Where the cut ends, for the chains that go beyond it or may have open transactions there.
     pub(crate) ends: BTreeMap<TopicIdPartition, CutEnd>,
-    /// The topics that may lack records of the cut.
+    /// The topics that may lack records of the cut. In the newest data, they lack records of the last cut.
     pub(crate) incomplete: BTreeSet<TopicId>,
 }
 
 impl Snapshot {
+    /// Where the restored records of a partition with this state end.
+    pub(crate) fn end_of(&self, key: TopicIdPartition, state: &BucketState) -> Offset {
+        self.ends.get(&key).map_or(state.tiered_end(), |cut| cut.end)
+    }
+
+    /// The topics with a partition that ends earlier than in an older cut, because its upload has started over since then.
+    fn topics_behind(&self, cut: &Self) -> BTreeSet<TopicId> {
+        let old_states = cut.image.topics().flat_map(|topic| topic.bucket_states());
+        let behind = old_states.filter(|(key, old)| {
+            self.image.bucket_state(*key).is_some_and(|state| state.tiered_end() < cut.end_of(*key, old))
+        });
+        behind.map(|(key, _)| key.topic).collect()
+    }
+
     /// The metadata that a restore loads.
     pub(crate) async fn records(&self) -> Result<RestoreRecords, BackupError> {
         let (image, number) = (Arc::clone(&self.image), self.info.number);
@@ -157,6 +171,21 @@ impl SnapshotReader {
 
     /// Reads the snapshot that the choice selects, and adds the warnings about that choice.
     pub(crate) async fn choose(&self, choice: &RestoreChoice) -> Result<Snapshot, BackupError> {
+        let mut chosen = Box::pin(self.select(choice)).await?;
+        if choice.takes_newest && chosen.info.kind == SnapshotKind::WithoutCut {
+            let last_cut = RestoreChoice { snapshot: choice.snapshot, ..RestoreChoice::default() };
+            match Box::pin(self.select(&last_cut)).await {
+                Ok(cut) => chosen.incomplete = chosen.topics_behind(&cut),
+                Err(error @ BackupError::Store(_)) => return Err(error),
+                // The newest data is also the way around a damaged cut.
+                Err(_) => {}
+            }
+        }
+        chosen.info.warnings.extend(describe_incomplete(&chosen.image, &chosen.incomplete));
+        Ok(chosen)
+    }
+
+    async fn select(&self, choice: &RestoreChoice) -> Result<Snapshot, BackupError> {
         let (number, at_ms) = (choice.snapshot, choice.at_ms.filter(|_| choice.snapshot.is_none()));
         let takes_newest = choice.takes_newest && at_ms.is_none();
         let listed = Vec::from(self.list(number).await?);
@@ -190,10 +219,7 @@ impl SnapshotReader {
             }
         }
         match &mut outcome {
-            Ok(Snapshot { info, image, incomplete, .. }) => {
-                info.warnings = describe_shortcomings(info, at_ms, newest_ms);
-                info.warnings.extend(describe_incomplete(image, incomplete));
-            }
+            Ok(Snapshot { info, .. }) => info.warnings = describe_shortcomings(info, at_ms, newest_ms),
             Err(BackupError::Choice(message) | BackupError::Unreadable(message)) => {
                 let advice = match self.first_usable(&listed[index + 1..]).await? {
                     Some(usable) if at_ms.is_some() => advise_moment(&usable),
@@ -349,7 +375,7 @@ fn advise_moment(usable: &SnapshotInfo) -> String {
     format!("to restore an earlier moment, specify snapshot {}{}", usable.number, time.unwrap_or_default())
 }
 
-/// The warning about the topics whose records a cut has given up.
+/// The warning about [`Snapshot::incomplete`].
 fn describe_incomplete(image: &Image, incomplete: &BTreeSet<TopicId>) -> Option<String> {
     let first = &incomplete.iter().find_map(|id| image.topic_by_id(*id))?.name;
     Some(format!(

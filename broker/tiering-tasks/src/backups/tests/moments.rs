@@ -105,3 +105,15 @@ async fn a_cut_that_has_given_up_records_of_a_topic_has_a_warning() {
     let (_, warning) = choose(&source, None, false).await.unwrap();
     assert!(warning.contains("lack records of this moment (1 in total), such as t;"), "{warning}");
 }
+
+#[tokio::test(start_paused = true)]
+async fn newest_data_that_ends_below_the_last_cut_has_a_warning() {
+    let (mut source, _) = source_with_history([1]);
+    let (key, state) = source.image.topics().flat_map(|topic| topic.bucket_states()).next().unwrap();
+    let record = TieredPartitionRecord::new(key, &BucketState { objects: None, version: state.version + 1, ..**state });
+    upload(&source, 2, None);
+    assert!(!choose(&source, None, true).await.unwrap().1.contains("lack records"));
+    source.image.apply_mut(source.image.epoch(), &record.into()).unwrap();
+    upload(&source, 3, None);
+    assert!(choose(&source, None, true).await.unwrap().1.contains("lack records"));
+}

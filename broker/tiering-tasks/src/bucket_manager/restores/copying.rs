@@ -109,7 +109,7 @@ async fn upload_plan(
 ) -> Result<SnapshotName, ManagerError> {
     let parts = &manager.parts;
     let time_ms = snapshot.info.cut_ms();
-    let mut image = Arc::unwrap_or_clone(snapshot.image);
+    let (mut image, incomplete) = (Arc::unwrap_or_clone(snapshot.image), snapshot.incomplete);
     let mut changes: Vec<Record> =
         outcome.shortened.iter().map(|(key, state)| TieredPartitionRecord::new(*key, state).into()).collect();
     changes.extend(image.restore_file_defaults(&parts.settings.topic_defaults));
@@ -139,7 +139,7 @@ async fn upload_plan(
         }
         // The copied chains end at the source's cut, so the plan is a cut too.
         let image = Arc::new(image);
-        let cut = time_ms.map(|time_ms| Cut::new(time_ms, Arc::clone(&image)));
+        let cut = time_ms.map(|time_ms| Cut { incomplete, ..Cut::new(time_ms, Arc::clone(&image)) });
         applied.map(|()| encode_snapshot(&image, name, now_ms, cut.is_some(), cut.as_ref()))
     };
     let bytes = on_blocking_thread(encode).await.map_err(|error| {

@@ -124,7 +124,7 @@ async fn search(manager: &BucketManager, id: TopicId, found: &Mutex<RestoredGrou
     let memory = Semaphore::new(memory_limit(parts) as usize);
     let read = |index: usize| {
         let ((key, state), memory, ends) = (journals[index], &memory, &restore.ends);
-        let end = snapshot.ends.get(&key).map_or(state.tiered_end(), |cut| cut.end);
+        let end = snapshot.end_of(key, state);
         let replay = Replay::new(decode, original.name.clone(), original.id, ends.len());
         async move {
             match replay_journal(parts, memory, key, state, end, replay).await {

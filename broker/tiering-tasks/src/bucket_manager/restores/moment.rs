@@ -105,7 +105,7 @@ pub(super) async fn describe_fuller_backups(
     let time = format_time(cut.info.recovery_point_ms.unwrap_or(0));
     let describe = |PartitionChain { topic, key, state, .. }: &PartitionChain| {
         let backup = cut.image.bucket_state(*key).filter(|old| old.phase.is_backup() && !state.phase.is_backup())?;
-        let (first, end) = (state.tiered_end(), cut.ends.get(key).map_or(backup.tiered_end(), |cut| cut.end));
+        let (first, end) = (state.tiered_end(), cut.end_of(*key, backup));
         (first < end).then(|| {
             format!(
                 "{topic}-{}: offsets {first} to {} were not yet tiered; `odradek topic restore {topic} --at {time} --as NEW` \
