@@ -34,7 +34,7 @@ use crate::cluster::message::{CallId, Response};
 use crate::cluster::observation::ProcessObservation;
 use crate::cluster::oracle::backup::{CAUGHT_UP_GROUP, ClusterHistory, Numbers};
 use crate::cluster::oracle::{Entry, entries, entries_on_disk};
-use crate::cluster::profile::{RETENTION, WALL_MS};
+use crate::cluster::profile::{RETENTION, TieredProfile, WALL_MS};
 use crate::cluster::store::{StoreEvent, parse_full_key};
 use crate::cluster::workload::{Observation, TRANSACTIONAL};
 
@@ -114,6 +114,10 @@ impl World {
     pub(super) fn observe_backup(&mut self, id: usize, observation: &ProcessObservation) {
         if self.profile.backup.is_none() {
             return;
+        }
+        if matches!(observation, ProcessObservation::Store(_)) {
+            let settled_ms = self.wall_ms() - TieredProfile::DELETE_DELAY_MS as i64;
+            self.backup.history.snapshots.note_arrivals(&self.tiered.bucket, settled_ms);
         }
         match observation {
             ProcessObservation::Image(_) if !Arc::ptr_eq(&self.newest_image, &self.backup.history.image) => {
@@ -195,8 +199,9 @@ impl World {
     }
 
     fn note_upload(&mut self, id: usize, key: TopicIdPartition, name: ObjectName, content: &Bytes) {
-        // The store may copy a known object whose batches it has damaged.
-        if self.backup.history.has_object(key, &name) {
+        // The store may copy a known object whose batches it has damaged. A restore stores a text in place of a damaged object
+        // that substitutes cover, and the restored records are checked like all others.
+        if self.backup.history.has_object(key, &name) || content == "replaced" {
             return;
         }
         let batches = match odradek_tiering::decode_object(key, &name, content) {

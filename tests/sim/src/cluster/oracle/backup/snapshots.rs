@@ -23,7 +23,18 @@ use crate::{Happening, Tally, Violation, ViolationKind};
 struct Snapshot {
     full_key: String,
     moment: Arc<Moment>,
+    sent_ms: Timestamp,
+    arrival: Arrival,
     is_deletion_sent: bool,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum Arrival {
+    Pending,
+    InTime,
+    /// The snapshot was still missing when a later one had become old enough to justify deletions. A round that has listed the
+    /// snapshots by then cannot know this one.
+    Late,
 }
 
 /// The times after which the settings demand that cuts are kept.
@@ -50,6 +61,19 @@ impl Snapshots {
     /// The time of the first cut after this time.
     pub(in crate::cluster) fn next_time(&self, time_ms: Timestamp) -> Option<Timestamp> {
         self.by_number.values().map(|snapshot| snapshot.moment.cut.time_ms).filter(|other| *other > time_ms).min()
+    }
+
+    /// Notes which snapshots have reached the bucket. Those that were sent by `settled_ms` have passed the delay of deletions.
+    pub(in crate::cluster) fn note_arrivals(&mut self, bucket: &MemoryStore, settled_ms: Timestamp) {
+        let mut is_overtaken = false;
+        for snapshot in self.by_number.values_mut().rev() {
+            if snapshot.arrival == Arrival::Pending && bucket.object(&snapshot.full_key).is_some() {
+                snapshot.arrival = Arrival::InTime;
+            } else if snapshot.arrival == Arrival::Pending && is_overtaken {
+                snapshot.arrival = Arrival::Late;
+            }
+            is_overtaken |= snapshot.arrival == Arrival::InTime && snapshot.sent_ms <= settled_ms;
+        }
     }
 
     /// The snapshots that are in the bucket and will stay there, oldest first.
@@ -91,7 +115,10 @@ impl Snapshots {
             let is_kept = if Some(time_ms) == newest_ms || time_ms > kept.dense_ms {
                 tally.add(Happening::OlderCutKept, (Some(time_ms) != newest_ms).into());
                 after.iter().any(|(_, other_ms)| *other_ms == time_ms)
-            } else if period(time_ms) > kept.sparse_ms && before.contains(&(*number, time_ms)) {
+            } else if period(time_ms) > kept.sparse_ms
+                && before.contains(&(*number, time_ms))
+                && self.by_number[number].arrival != Arrival::Late
+            {
                 tally.note(Happening::SparseCutKept);
                 // A snapshot that stays is useless without its objects.
                 let stays = !self.by_number[number].is_deletion_sent;
@@ -132,7 +159,13 @@ impl ClusterHistory {
                 Violation::new(kind, format!("the cut of {} in snapshot {number} {reason}", cut.time_ms))
             })?)
         };
-        let snapshot = Snapshot { full_key: full_key.to_owned(), moment, is_deletion_sent: false };
+        let snapshot = Snapshot {
+            full_key: full_key.to_owned(),
+            moment,
+            sent_ms: now_ms,
+            arrival: Arrival::Pending,
+            is_deletion_sent: false,
+        };
         self.snapshots.by_number.insert(number, snapshot);
         Ok(())
     }
