@@ -153,13 +153,16 @@ fn with_stream(seed: u64, pauses: u64) -> Profile {
     Profile { backup: profile.backup.map(adjust), faults_ms: 12_000, ..profile }
 }
 
-/// Transactions commit, and groups follow their producers, between two steps of a cut.
+/// Transactions commit between two steps of a cut.
 fn with_slow_network(seed: u64) -> Profile {
     Profile { latency_ms: (2, 20), ..with_stream(seed, 0) }
 }
 
-fn with_slow_network_and_records(seed: u64) -> Profile {
-    Profile { latency_ms: (2, 20), faults_ms: 12_000, ..with_records(seed) }
+/// A group reads and commits new records between two stages of a cut.
+fn with_late_steps_and_records(seed: u64) -> Profile {
+    let profile = with_records(seed);
+    let backup = profile.backup.map(|backup| BackupProfile { late_steps: 300, ..backup });
+    Profile { backup, faults_ms: 12_000, ..profile }
 }
 
 fn with_late_markers(seed: u64) -> Profile {
@@ -221,7 +224,7 @@ const SEARCHES: &[Search] = &[
     (Tiering(TieringBug::DivergedBackupContinued), with_lost_records, &[RestoredRecordsDiffer]),
     (Tiering(TieringBug::CutWithoutHold), with_slow_network, TORN),
     (Coordinator(TransactionBug::HoldIgnoresMissingMarkers), with_late_markers, TORN),
-    (Tiering(TieringBug::CutNotesPositionsLast), with_slow_network_and_records, &[GroupSkipsRecords]),
+    (Tiering(TieringBug::CutNotesPositionsLast), with_late_steps_and_records, &[GroupSkipsRecords]),
     (Tiering(TieringBug::CutAtStableOffset), with_transactions, TORN),
     (Tiering(TieringBug::CutIgnoresBrokenHold), with_late_steps, TORN),
     (Tiering(TieringBug::CutIgnoresCompaction), with_slow_store, &[RestoredRecordMissing]),
