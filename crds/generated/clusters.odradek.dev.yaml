@@ -1164,6 +1164,63 @@ spec:
                     - name
                     x-kubernetes-list-type: map
                 type: object
+              maintenance:
+                description: |-
+                  Maintenance windows. Outside of them, the operator starts no restart of a broker and no copy of a replica that can wait.
+                  If unset, changes are applied at once.
+                properties:
+                  timeZone:
+                    description: |-
+                      The time zone of the windows, by its name in the IANA database, such as Europe/Berlin. The windows follow its daylight
+                      saving time. Defaults to UTC.
+                    maxLength: 64
+                    pattern: ^[A-Z][A-Za-z0-9_+-]*(/[A-Z][A-Za-z0-9_+-]*)*$
+                    type: string
+                  windows:
+                    description: The windows, which repeat every week and may overlap.
+                    items:
+                      description: A period that repeats every week.
+                      properties:
+                        days:
+                          description: The days on which the window opens. Defaults to every day.
+                          items:
+                            description: A day of the week.
+                            enum:
+                            - Monday
+                            - Tuesday
+                            - Wednesday
+                            - Thursday
+                            - Friday
+                            - Saturday
+                            - Sunday
+                            type: string
+                          maxItems: 7
+                          minItems: 1
+                          type: array
+                          x-kubernetes-list-type: set
+                        end:
+                          description: >-
+                            The time of day at which the window closes. If it is not later than start, the
+                            window closes on the next day.
+                          maxLength: 5
+                          pattern: ^([01][0-9]|2[0-3]):[0-5][0-9]$
+                          type: string
+                        start:
+                          description: The time of day at which the window opens, from 00:00 to 23:59.
+                          maxLength: 5
+                          pattern: ^([01][0-9]|2[0-3]):[0-5][0-9]$
+                          type: string
+                      required:
+                      - end
+                      - start
+                      type: object
+                    maxItems: 28
+                    minItems: 1
+                    type: array
+                    x-kubernetes-list-type: atomic
+                required:
+                - windows
+                type: object
               metricsNetworkPolicyPeers:
                 description: >-
                   The sources that may connect to port 9404 (metrics and probes), in addition to
@@ -2639,6 +2696,23 @@ spec:
                 x-kubernetes-list-map-keys:
                 - name
                 x-kubernetes-list-type: map
+              maintenance:
+                description: |-
+                  The maintenance window that is open, or else the next one. The conditions RolloutComplete and Balanced say what is
+                  waiting for it.
+                properties:
+                  windowEnd:
+                    description: When the window closes.
+                    format: date-time
+                    type: string
+                  windowStart:
+                    description: When the window opens, or has opened.
+                    format: date-time
+                    type: string
+                required:
+                - windowEnd
+                - windowStart
+                type: object
               observedGeneration:
                 description: Generation of the spec that this status describes.
                 format: int64
@@ -2869,7 +2943,9 @@ spec:
                     format: date-time
                     type: string
                   state:
-                    description: Complete, Moving, Paused, Blocked, or Planned after a dry run.
+                    description: >-
+                      Complete, Moving, Paused, WaitingForMaintenanceWindow, Blocked, or Planned
+                      after a dry run.
                     maxLength: 32
                     type: string
                 required:

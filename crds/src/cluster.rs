@@ -19,6 +19,7 @@ use crate::console::Console;
 use crate::http_service::{ReplicatedService, ServiceStatus};
 use crate::listener::{CertificateSource, ListenerConfiguration};
 use crate::logging::Logging;
+use crate::maintenance::{Maintenance, MaintenanceStatus};
 use crate::network::NetworkPolicyPeer;
 use crate::rest_proxy::RestProxy;
 use crate::schema;
@@ -135,6 +136,11 @@ pub struct ClusterSpec {
     /// How replicas move between brokers.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub rebalance: Option<Rebalance>,
+
+    /// Maintenance windows. Outside of them, the operator starts no restart of a broker and no copy of a replica that can wait.
+    /// If unset, changes are applied at once.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub maintenance: Option<Maintenance>,
 
     /// Authorization of clients. If unset, all clients have full access.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -393,6 +399,11 @@ pub struct ClusterStatus {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub rebalance: Option<RebalanceStatus>,
 
+    /// The maintenance window that is open, or else the next one. The conditions RolloutComplete and Balanced say what is
+    /// waiting for it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub maintenance: Option<MaintenanceStatus>,
+
     /// The last known state of the backup, if tieredStorage.allTopics is true.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub backup: Option<BackupStatus>,
@@ -524,7 +535,7 @@ pub struct RolloutStatus {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct RebalanceStatus {
-    /// Complete, Moving, Paused, Blocked, or Planned after a dry run.
+    /// Complete, Moving, Paused, WaitingForMaintenanceWindow, Blocked, or Planned after a dry run.
     #[schemars(length(max = 32))]
     pub state: String,
     /// What is being moved, and why.

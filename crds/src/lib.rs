@@ -28,6 +28,7 @@ pub mod http_service;
 mod kind;
 pub mod listener;
 pub mod logging;
+pub mod maintenance;
 pub mod names;
 pub mod network;
 pub mod render;

@@ -37,6 +37,8 @@ pub enum PlantedBug {
     MovedBeforeStatus,
     /// Automatic balancing does not wait for a rollout.
     BalancedDuringRollout,
+    /// A changed spec restarts brokers although no maintenance window is open.
+    RestartedOutsideWindow,
 }
 
 /// The planted bug that is switched on, if any.

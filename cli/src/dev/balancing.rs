@@ -115,6 +115,7 @@ impl Balancer {
             previous: &self.status,
             growable: BTreeSet::new(),
             waits_for: others.first().map(|broker| format!("broker {} to run again", broker.id)),
+            awaited_window: None,
             now_ms: now_ms(),
         };
         let round = plan_round(&self.kafka, &self.key, &input).await;

@@ -19,7 +19,7 @@ pub(super) struct Summary {
     pub(super) kind: Kind,
     pub(super) name: String,
     pub(super) namespace: Option<String>,
-    /// Whether all brokers run the current spec, and clients reach them. `None` if it is unknown.
+    /// Whether clients reach the brokers, and no work is left except what waits for a maintenance window. `None` if it is unknown.
     pub(super) ready: Option<bool>,
     /// Whether all partitions have a leader and enough in-sync replicas. `None` if it is unknown.
     pub(super) available: Option<bool>,

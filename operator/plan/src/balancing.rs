@@ -37,6 +37,8 @@ pub struct RoundInput<'a> {
     pub growable: BTreeSet<i32>,
     /// What must happen before anything may move. The text follows "waiting for" in the message.
     pub waits_for: Option<String>,
+    /// The maintenance window that copies for load wait for, in the same form; `None` if they may start.
+    pub awaited_window: Option<String>,
     /// Unix time in milliseconds.
     pub now_ms: i64,
 }
@@ -158,6 +160,7 @@ fn policy(input: &RoundInput<'_>) -> Policy {
         moves_replicas: on_load == OnLoad::Replicas,
         relieves_volumes: input.spec.on_full_volume.unwrap_or(true),
         growable: input.growable.clone(),
+        awaited_window: input.awaited_window.clone(),
         unfinished: status::unfinished(input.previous),
         was_uneven: status::was_uneven(input.previous),
         ..Policy::default()

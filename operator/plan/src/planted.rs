@@ -32,6 +32,8 @@ pub enum PlantedBug {
     PinIgnored,
     /// Replicas are copied although leader moves would suffice after their cooldown.
     CopiedBeforeLeaders,
+    /// Replicas are copied for load although no maintenance window is open.
+    CopiedOutsideWindow,
 }
 
 /// The planted bug that is switched on, if any.

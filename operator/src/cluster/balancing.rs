@@ -12,10 +12,10 @@ use kube::{Resource, ResourceExt};
 use odradek_crds::Cluster;
 use odradek_crds::cluster::RebalanceStatus;
 use odradek_plan::balancing::{MIN_ROUND_INTERVAL, Round, RoundInput, awaited_broker, plan_round, start_step};
+use odradek_plan::cluster::ObservedCluster;
 use odradek_plan::cluster::rebalance::{Reasons, state};
 use odradek_plan::cluster::status::ReconcileReport;
 use odradek_plan::cluster::validated::ValidatedCluster;
-use odradek_plan::cluster::{ObservedCluster, rollout};
 use odradek_plan::kafka::ClusterView;
 use odradek_plan::placement::{Move, MoveReason, Rule};
 use tracing::{info, warn};
@@ -61,6 +61,7 @@ impl Balancer<'_> {
         let mut state = RoundState {
             generation: self.cluster.metadata.generation,
             waits_for: self.waits_for(report, view),
+            awaited_window: self.valid.window.awaited(),
             status: rebalance.automatic.clone().unwrap_or_default(),
         };
         if report.has_write_conflict() || !context.balancing_rounds.is_due(&key, &state) {
@@ -72,6 +73,7 @@ impl Balancer<'_> {
             previous: &state.status,
             growable: report.growable.clone(),
             waits_for: state.waits_for.clone(),
+            awaited_window: state.awaited_window.clone(),
             now_ms: Timestamp::now().as_millisecond(),
         };
         let round = plan_round(&*context.kafka, &key, &input).await;
@@ -104,11 +106,11 @@ impl Balancer<'_> {
         let has_finished = self.valid.leaving.is_empty()
             && report.scaling.failure.is_none()
             && report.scaling.rebalance.as_ref().is_some_and(is_complete);
-        if Reasons::of(self.cluster, self.valid).any() && !has_finished {
+        // Scaling and rollouts can wait for a maintenance window for days, but the relief of a filling volume cannot.
+        if Reasons::of(self.cluster, self.valid).any() && !has_finished && !report.scaling.waits_for_window() {
             return Some("scaling or a requested rebalance to finish".into());
         }
-        let is_rolling =
-            report.restart.is_some() || report.current.is_some() || !report.brokers.iter().all(rollout::is_done);
+        let is_rolling = report.restart.is_some() || report.current.is_some() || !report.is_rollout_idle();
         if is_rolling && !self.context.planted.has(PlantedBug::BalancedDuringRollout) {
             return Some("all brokers to be ready and to run the current spec".into());
         }

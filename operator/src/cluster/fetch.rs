@@ -3,19 +3,22 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Debug;
+use std::path::Path;
 
 use futures::{StreamExt, TryStreamExt, stream, try_join};
 use k8s_openapi::NamespaceResourceScope;
 use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::coordination::v1::Lease;
 use k8s_openapi::api::core::v1::{ConfigMap, Node, PersistentVolume, PersistentVolumeClaim, Pod, Service};
+use k8s_openapi::jiff::Timestamp;
+use k8s_openapi::jiff::tz::TimeZone;
 use kube::api::{Api, ListParams};
 use kube::{Client, Resource, ResourceExt};
 use odradek_crds::{Cluster, names};
 use odradek_plan::cluster::brokers::{self, ZoneSource};
 use odradek_plan::cluster::nodes::NodeFilter;
 use odradek_plan::cluster::route::{self, ObservedRoutes, Obstacle, TlsRoute};
-use odradek_plan::cluster::{ObservedCluster, validate, volume};
+use odradek_plan::cluster::{ObservedCluster, maintenance, validate, volume};
 use odradek_plan::ownership::{is_controlled_by, is_orphan};
 use serde::de::DeserializeOwned;
 
@@ -27,6 +30,8 @@ use crate::calls::{CallError, with_timeout};
 const MAX_OBJECTS: u32 = 4000;
 /// Page size for listing nodes. Each has up to 20 KB, so eight concurrent reconciliations receive at most 8 MB.
 const NODES_AT_ONCE: u32 = 50;
+/// The time zone database, which `tools/release/dist` copies into the operator's image.
+const TIME_ZONE_DIRECTORY: &str = "/usr/share/zoneinfo";
 
 /// Reads the existing objects.
 ///
@@ -73,6 +78,8 @@ pub async fn fetch(cluster: &Cluster, client: &Client) -> Result<ObservedCluster
         stateful_sets,
         found_zones: BTreeMap::new(),
         node_zones: BTreeSet::new(),
+        time: Timestamp::now(),
+        time_zone: maintenance::zone_to_read(cluster.spec.maintenance.as_ref()).and_then(read_time_zone),
     };
     if cluster.spec.listeners.iter().any(route::is_routed) || observed.services.values().any(route::is_backend) {
         match source.list::<TlsRoute>().await {
@@ -98,6 +105,12 @@ pub async fn fetch(cluster: &Cluster, client: &Client) -> Result<ObservedCluster
         observed.node_zones = node_zones(&label, &NodeFilter::of(cluster), client).await?;
     }
     Ok(observed)
+}
+
+/// Reads the rules of a time zone; `None` if the database has no such zone. The file has a few kilobytes and is part of the
+/// image, so the read needs neither a cache nor a thread of its own.
+fn read_time_zone(name: &str) -> Option<TimeZone> {
+    TimeZone::tzif(name, &std::fs::read(Path::new(TIME_ZONE_DIRECTORY).join(name)).ok()?).ok()
 }
 
 struct Source<'a> {

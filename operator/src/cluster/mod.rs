@@ -27,6 +27,7 @@ use std::time::Duration;
 
 use futures::future::join;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
+use k8s_openapi::jiff::Timestamp;
 use kube::api::Api;
 use kube::runtime::controller::Action;
 use kube::runtime::events::EventType;
@@ -36,6 +37,7 @@ use odradek_plan::balancing::needs_attention;
 use odradek_plan::cluster::certificates::VOLUMES_NOT_RESTORED;
 use odradek_plan::cluster::findings::{self, DIRECTORIES_SET_ASIDE, REPLICA_DAMAGED, TRUNCATION_REFUSED};
 use odradek_plan::cluster::http_service::condition as service_condition;
+use odradek_plan::cluster::maintenance::WindowState;
 use odradek_plan::cluster::pod::{self, PodState};
 use odradek_plan::cluster::status::ReconcileReport;
 use odradek_plan::cluster::tiered_storage::{CONDITION as TIERED_STORAGE_READY, awaits_probe};
@@ -120,7 +122,7 @@ pub async fn reconcile(cluster: Arc<Cluster>, context: Arc<Context>) -> Result<A
     let awaits_gateway = !settled
         && valid.listeners.iter().any(route::is_routed)
         && conditions::find(&status.conditions, "ListenersReady").is_some_and(|ready| ready.status == "False");
-    let is_rolling = status.rollout.as_ref().is_some_and(|rollout| rollout.reason != status::COMPLETE);
+    let is_rolling = status.rollout.as_ref().is_some_and(|rollout| !status::is_idle(rollout));
     if !is_rolling {
         context.rollout_slots.free(&key(cluster));
     }
@@ -144,7 +146,7 @@ pub async fn reconcile(cluster: Arc<Cluster>, context: Arc<Context>) -> Result<A
     if settled && !needs_polling || written == StatusWrite::Stored {
         context.backoff.reset(KIND, &namespace, &name);
     }
-    let requeue = |wait: Duration| Action::requeue(balancer.limit_wait(wait));
+    let requeue = |wait: Duration| Action::requeue(limit_wait_by_window(balancer.limit_wait(wait), &valid.window));
     if let Some(wait) = report.scaling.next_step_after() {
         return Ok(requeue(wait));
     }
@@ -164,6 +166,13 @@ pub async fn reconcile(cluster: Arc<Cluster>, context: Arc<Context>) -> Result<A
     }
     let wait = context.backoff.next(KIND, &namespace, &name);
     Ok(requeue(if report.restart.is_some() { wait.min(RESTART_RETRY) } else { wait }))
+}
+
+/// Shortens a requeue interval so that the next reconciliation runs as soon as a maintenance window opens or closes.
+fn limit_wait_by_window(wait: Duration, window: &WindowState) -> Duration {
+    let left = window.next_change().map(|change| change.duration_since(Timestamp::now()));
+    // The time is negative if the window has changed during this reconciliation.
+    left.map_or(wait, |left| wait.min(Duration::try_from(left).unwrap_or_default()))
 }
 
 /// Writes all objects and takes the next step of a rollout. During a pause, only certificates and the disruption budget are

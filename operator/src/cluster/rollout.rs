@@ -20,6 +20,7 @@ use super::key;
 use super::objects::{Writer, broker_states, build_brokers};
 use super::restart::{Attempt, Restarter};
 use crate::context::Context;
+use crate::planted::PlantedBug;
 
 /// The rollout of one Cluster.
 pub(super) struct Rollout<'a> {
@@ -46,11 +47,15 @@ impl Rollout<'_> {
         // No broker becomes ready during a restore, so a rollout that waits for one could never correct `restoreFrom`.
         let is_restoring = self.view.is_some_and(restore::is_running)
             && report.brokers.iter().all(|broker| broker.pod != PodState::Ready);
-        let conditions = Conditions {
+        let mut conditions = Conditions {
             formed: !is_restoring && !matches!(lease, Ok(LeaseAction::Keep { formed: false })),
             paused: valid.pause == Pause::Rollout,
             controller: self.view.and_then(|view| view.controller).map(|controller| controller.id),
+            can_wait: rollout::brokers_that_can_wait(self.cluster, &valid, &report.observed),
         };
+        if self.context.planted.has(PlantedBug::RestartedOutsideWindow) {
+            conditions.can_wait.clear();
+        }
         let mut plan = rollout::plan(&report.brokers, &conditions);
         if matches!(lease, Ok(LeaseAction::StopBrokers)) {
             for broker in &mut valid.brokers {
@@ -68,6 +73,12 @@ impl Rollout<'_> {
         report.brokers = broker_states(&valid, &objects, &report.observed);
         let plan = rollout::plan(&report.brokers, &conditions);
         report.current = plan.current;
+        report.deferred.clone_from(&plan.deferred);
+        // A pod that Kubernetes would refuse is reported now, and not only when the window opens.
+        let first_deferred = objects.iter().find(|(id, _)| plan.deferred.contains(id));
+        if let Some((id, BrokerObjects { workload: Some(workload), .. })) = first_deferred {
+            Box::pin(self.admitted(vec![(*id, workload)], report)).await;
+        }
         let restarter = Restarter { cluster: self.cluster, valid: &valid, context: self.context, ask: self.ask };
         if let Some(Attempt { broker, result }) = restarter.take_step(&plan, &report.observed).await {
             report.current = Some(broker);
@@ -77,7 +88,7 @@ impl Rollout<'_> {
             // Only an event of the StatefulSet would say why.
             report.restart = try_pod(self.cluster, broker, None, &report.observed, self.context).await.err();
         }
-        if let Some(failure) = self.restore_leaders(&report.brokers).await {
+        if let Some(failure) = self.restore_leaders(report).await {
             report.restart = Some(failure);
         }
     }
@@ -130,12 +141,12 @@ impl Rollout<'_> {
         lease
     }
 
-    /// Restores the preferred leaders once the last broker of a rollout is back. Returns why that failed.
-    async fn restore_leaders(&self, brokers: &[BrokerState]) -> Option<PhaseFailure> {
+    /// Restores the preferred leaders once the last broker of a rollout, or of a maintenance window, is back. Returns why that
+    /// failed.
+    async fn restore_leaders(&self, report: &ReconcileReport) -> Option<PhaseFailure> {
         // A new cluster has no leaders to restore.
         let previous = self.cluster.status.as_ref().filter(|status| status.version.is_some())?;
-        let was_complete = previous.rollout.as_ref().is_some_and(|rollout| rollout.reason == status::COMPLETE);
-        if was_complete || !brokers.iter().all(rollout::is_done) {
+        if previous.rollout.as_ref().is_some_and(status::is_idle) || !report.is_rollout_idle() {
             return None;
         }
         let error = self.context.kafka.elect_preferred_leaders(&key(self.cluster)).await.err()?;

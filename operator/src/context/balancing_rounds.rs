@@ -17,6 +17,8 @@ pub struct RoundState {
     pub generation: Option<i64>,
     /// What balancing is waiting for.
     pub waits_for: Option<String>,
+    /// The maintenance window that copies for load are waiting for.
+    pub awaited_window: Option<String>,
     /// The stored status, which another writer may remove or replace.
     pub status: AutomaticRebalance,
 }

@@ -47,7 +47,7 @@ async fn carry_out<K: ManagedResource, State>(
     let (name, key) = (resource.fields().name, cluster_key(resource));
     let (kind, noun, kept) = (K::KIND, K::OBJECT.description(), format!("{}Kept", K::KIND));
     let (type_, reason, note) =
-        match decide(resource, cache, context).await.map_err(|error| failed(error.to_string()))? {
+        match Box::pin(decide(resource, cache, context)).await.map_err(|error| failed(error.to_string()))? {
             Deletion::Wait(outcome) => return Err(outcome),
             Deletion::Keep(reason) => (EventType::Normal, &*kept, format!("kept {noun} {name}, since {reason}")),
             Deletion::Delete(id) => {

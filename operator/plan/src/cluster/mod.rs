@@ -16,6 +16,7 @@ pub mod external;
 pub mod findings;
 pub mod http_service;
 pub mod lease;
+pub mod maintenance;
 mod metadata;
 pub mod nodes;
 pub mod omitted;
@@ -47,6 +48,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::coordination::v1::Lease;
 use k8s_openapi::api::core::v1::{ConfigMap, PersistentVolumeClaim, Pod, Service};
+use k8s_openapi::jiff::Timestamp;
+use k8s_openapi::jiff::tz::TimeZone;
 
 /// The existing objects of a Cluster; those of brokers by broker id. Objects of other owners are missing here, except
 /// for volumes and Leases, which have no owner.
@@ -75,4 +78,8 @@ pub struct ObservedCluster {
     pub found_zones: BTreeMap<i32, String>,
     /// Zones of the nodes on which a broker can run, read only if a broker needs a zone and the spec lists none.
     pub node_zones: BTreeSet<String>,
+    /// When the objects were read. All phases of a reconciliation judge the maintenance windows by this time.
+    pub time: Timestamp,
+    /// The rules of the time zone that [`maintenance::zone_to_read`] names; `None` if the database does not contain it.
+    pub time_zone: Option<TimeZone>,
 }

@@ -14,6 +14,7 @@ use odradek_crds::cluster::{BrokerLoadStatus, RebalancePreview, RebalanceStatus}
 use odradek_crds::{Cluster, names};
 use odradek_model::MANAGED_REPLICATION_FACTOR;
 
+use super::maintenance;
 use super::validated::ValidatedCluster;
 use crate::failure::PhaseFailure;
 use crate::fingerprint;
@@ -86,6 +87,14 @@ impl Reasons {
 
     fn is_dry_run(&self) -> bool {
         self.request.as_ref().is_some_and(|request| request.starts_with("dry-run"))
+    }
+
+    /// Whether the copies may wait for a maintenance window. They may not if the user has requested them, or if they replace the
+    /// replicas of a leaving broker that has failed.
+    fn can_wait(&self, layout: &Layout) -> bool {
+        let is_alive = |id: i32| layout.brokers.iter().any(|broker| broker.id == id && broker.is_alive);
+        let has_lost_replicas = self.leaving.iter().any(|id| !is_alive(*id) && layout.replicas_on(*id) > 0);
+        !has_lost_replicas && (self.request.is_none() || self.is_dry_run())
     }
 
     fn wish(&self, layout: &Layout) -> Wish {
@@ -196,7 +205,9 @@ pub fn decide(
     let plan = if has_reason && !must_wait { placement::plan(layout, &wish) } else { Plan::default() };
     let blocked = blocked(&reasons.leaving, &plan.obstacles);
     let is_refused = blocked.is_some() && !has_begun;
-    let moves: Vec<Move> = if is_paused || is_refused {
+    let has_copies = plan.moves.iter().any(|next| next.added().next().is_some());
+    let window = valid.window.awaited().filter(|_| has_copies && reasons.can_wait(layout));
+    let moves: Vec<Move> = if is_paused || is_refused || window.is_some() {
         Vec::new()
     } else {
         placement::next_step(layout, &plan).into_iter().cloned().collect()
@@ -214,6 +225,8 @@ pub fn decide(
         state::COMPLETE
     } else if is_paused {
         state::PAUSED
+    } else if window.is_some() {
+        maintenance::WAITING
     } else {
         state::MOVING
     }
@@ -224,15 +237,25 @@ pub fn decide(
     if is_complete {
         status.brokers = staying.into_iter().collect();
     } else {
-        let message = match (&blocked, awaited) {
-            (Some(failure), _) => failure.message.clone(),
-            (None, Some(awaited)) if is_waiting => format!("{}; waiting for {awaited}", reasons.describe()),
-            (None, _) => load_problem.map_or_else(|| reasons.describe(), |problem| reasons.describe_wait(problem)),
+        let message = match (&blocked, awaited, &window) {
+            (Some(failure), ..) => failure.message.clone(),
+            (None, Some(awaited), _) if is_waiting => format!("{}; waiting for {awaited}", reasons.describe()),
+            (None, _, Some(window)) => {
+                format!(
+                    "{}; the copies wait for {window}; to start them now, run `odradek rebalance`",
+                    reasons.describe()
+                )
+            }
+            (None, ..) => load_problem.map_or_else(|| reasons.describe(), |problem| reasons.describe_wait(problem)),
         };
         status.message = Some(message.chars().take(2048).collect());
         status.partitions_moving = Some(count(moving.len() + moves.iter().filter(|next| next.bytes() > 0).count()));
         status.partitions_remaining = Some(count(left));
         progress(&mut status, &previous, bytes, now);
+        if window.is_some() {
+            // The time between two windows must not count towards the speed of the copies.
+            (status.started_at, status.bytes_total, status.estimated_seconds) = (None, None, None);
+        }
     }
     Decision { cordon: has_begun || !(is_refused || is_waiting), moves, status, blocked }
 }

@@ -6,14 +6,21 @@
 //! ready. A running broker is restarted only if all other brokers are running too and the controller agrees. A broker
 //! that is not running needs no such permission, so a corrected spec can replace a spec with which the broker failed to
 //! start. While a broker with the current spec is not running, that spec is not rolled out to any other broker.
+//!
+//! Outside of the maintenance windows, a ready broker is neither written nor restarted, unless its restart cannot wait.
 
 use std::collections::BTreeSet;
 
-use super::ObservedCluster;
+use kube_core::ResourceExt;
+use odradek_crds::cluster::{Listener, ListenerStatus};
+use odradek_crds::{Cluster, names};
+
 use super::build::{self, Workload};
 use super::pod::{self, PodState};
 use super::pod_layout::file_of;
 use super::resolved::Broker;
+use super::validated::ValidatedCluster;
+use super::{ObservedCluster, client_access};
 use crate::failure::PhaseFailure;
 use crate::kafka::{ClusterView, KafkaError, StopBlocker, StopCheck};
 
@@ -52,7 +59,7 @@ impl BrokerState {
 }
 
 /// What the plan depends on, for the whole cluster.
-#[derive(Clone, Copy, Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub struct Conditions {
     /// Whether the brokers have formed a cluster before, and are not restoring it. Until then no client depends on them.
     pub formed: bool,
@@ -60,6 +67,8 @@ pub struct Conditions {
     pub paused: bool,
     /// The active controller, if known.
     pub controller: Option<i32>,
+    /// The result of [`brokers_that_can_wait`].
+    pub can_wait: BTreeSet<i32>,
 }
 
 /// The next step.
@@ -71,8 +80,10 @@ pub struct Plan {
     pub replace: BTreeSet<i32>,
     /// A broker that runs and is restarted if the controller agrees.
     pub restart: Option<i32>,
-    /// The broker whose step has begun or is next; `None` if all brokers are ready and have the current spec.
+    /// The broker whose step has begun or is next; `None` if all brokers are ready, and have the current spec or are deferred.
     pub current: Option<i32>,
+    /// Ready brokers whose restart waits for a maintenance window.
+    pub deferred: BTreeSet<i32>,
 }
 
 /// Plans the next step.
@@ -87,9 +98,16 @@ pub fn plan(brokers: &[BrokerState], conditions: &Conditions) -> Plan {
         })
         .map(|broker| broker.id)
         .collect();
+    let is_deferred = |broker: &BrokerState| {
+        let is_outdated = matches!(broker.workload, WorkloadState::Outdated | WorkloadState::Configured)
+            || (broker.is_written() && broker.pod_updated == Some(false));
+        let can_wait = conditions.formed && !conditions.paused && conditions.can_wait.contains(&broker.id);
+        can_wait && is_outdated && broker.pod == PodState::Ready
+    };
+    plan.deferred = brokers.iter().filter(|broker| is_deferred(broker)).map(|broker| broker.id).collect();
     plan.current = brokers
         .iter()
-        .filter(|broker| !is_done(broker))
+        .filter(|broker| !is_done(broker) && !is_deferred(broker))
         .min_by_key(|broker| (!broker.is_written(), order(broker, conditions)))
         .map(|broker| broker.id);
     if conditions.paused {
@@ -103,7 +121,7 @@ pub fn plan(brokers: &[BrokerState], conditions: &Conditions) -> Plan {
 
     let next = brokers
         .iter()
-        .filter(|broker| !plan.write.contains(&broker.id))
+        .filter(|broker| !plan.write.contains(&broker.id) && !is_deferred(broker))
         .min_by_key(|broker| order(broker, conditions))
         .filter(|next| {
             let (others, written): (Vec<_>, Vec<_>) = (
@@ -111,7 +129,8 @@ pub fn plan(brokers: &[BrokerState], conditions: &Conditions) -> Plan {
                 brokers.iter().filter(|broker| broker.id != next.id && broker.is_written()).collect(),
             );
             let spec_starts = written.iter().all(|broker| broker.pod >= PodState::Started || broker.volume_fault);
-            let is_only_step = written.iter().all(|broker| broker.pod_updated == Some(true));
+            // A step that the end of a window has interrupted must not hold up a broker that cannot wait.
+            let is_only_step = written.iter().all(|broker| broker.pod_updated == Some(true) || is_deferred(broker));
             match next.pod {
                 PodState::Missing | PodState::Down => spec_starts,
                 PodState::Started => spec_starts && is_only_step,
@@ -134,11 +153,57 @@ pub fn plan(brokers: &[BrokerState], conditions: &Conditions) -> Plan {
     };
     plan.replace = outdated().filter(|broker| !needs_permission(broker)).map(|broker| broker.id).collect();
     plan.restart = outdated()
-        .filter(|broker| needs_permission(broker))
+        .filter(|broker| needs_permission(broker) && !is_deferred(broker))
         .min_by_key(|broker| order(broker, conditions))
         .filter(|next| brokers.iter().all(|other| other.id == next.id || other.pod >= next.pod))
         .map(|broker| broker.id);
     plan
+}
+
+/// The brokers that keep running until a maintenance window opens, provided that they stay ready. Empty while one is open.
+///
+/// A restart cannot wait if the user has requested it, or if clients cannot use a listener of the broker until then.
+pub fn brokers_that_can_wait(cluster: &Cluster, valid: &ValidatedCluster, observed: &ObservedCluster) -> BTreeSet<i32> {
+    if !valid.window.is_closed() {
+        return BTreeSet::new();
+    }
+    let previous = cluster.status.as_ref().map(|status| status.listeners.as_slice()).unwrap_or_default();
+    // The brokers of a new Cluster start before its load balancers have addresses.
+    let has_first_spec = cluster.metadata.generation == Some(1);
+    let mut urgent = BTreeSet::new();
+    for listener in &valid.listeners {
+        let lacking = brokers_without_listener(listener, valid, observed, previous);
+        // Clients fail while only some brokers speak their protocol.
+        if lacking.len() < observed.pods.len() || has_first_spec {
+            urgent.extend(lacking);
+        }
+    }
+    let can_wait = |broker: &&Broker| {
+        let Some(live) = observed.pods.get(&broker.id) else { return false };
+        let request = valid.restarts.last.as_ref();
+        let is_requested = request.is_some() && live.annotations().get(names::RESTART_ANNOTATION) != request;
+        !is_requested && !urgent.contains(&broker.id) && !build::has_former_address(live, broker)
+    };
+    valid.brokers.iter().filter(can_wait).map(|broker| broker.id).collect()
+}
+
+/// The brokers whose pods have to restart before clients can use the listener. `previous` comes from the stored status.
+pub(super) fn brokers_without_listener(
+    listener: &Listener,
+    valid: &ValidatedCluster,
+    observed: &ObservedCluster,
+    previous: &[ListenerStatus],
+) -> Vec<i32> {
+    let has_waited =
+        previous.iter().any(|status| status.name == listener.name && client_access::awaits_rollout(listener, status));
+    let lacking = observed.pods.iter().filter(|(id, live)| {
+        let Some(config_map) = observed.config_maps.get(id) else { return false };
+        // The rollout writes the ConfigMap before the broker may stop.
+        let is_outdated = (has_waited || pod::ports(live).all(|(_, name)| name != listener.name))
+            && !build::has_config(live, config_map);
+        is_outdated || !build::serves(config_map, listener, &valid.listeners)
+    });
+    lacking.map(|(id, _)| *id).collect()
 }
 
 /// Whether the broker is ready and has the current spec.

@@ -21,9 +21,9 @@ use super::certificates::CertificateState;
 use super::external::{ExternalAddresses, is_external};
 use super::http_service::ServiceKind;
 use super::resolved::{Broker, Storage};
-use super::rollout::BrokerState;
+use super::rollout::{BrokerState, brokers_without_listener, is_done};
 use super::validated::{Pause, ValidatedCluster};
-use super::{ObservedCluster, backup, build, client_access, findings, pod, rebalance, restore, volume};
+use super::{ObservedCluster, backup, build, client_access, findings, maintenance, rebalance, restore, volume};
 use crate::conditions::{self, ConditionStatus, NewCondition, new_condition};
 use crate::failure::{PhaseFailure, WRITE_CONFLICT};
 use crate::kafka::{BackupReport, ClusterView, KafkaError, LogDirFindings};
@@ -48,6 +48,8 @@ pub struct ReconcileReport {
     pub current: Option<i32>,
     /// What the restart of that broker waits for.
     pub restart: Option<PhaseFailure>,
+    /// The brokers whose restart waits for a maintenance window.
+    pub deferred: BTreeSet<i32>,
     /// The brokers' view of the cluster, if they were asked.
     pub view: Option<Result<ClusterView, KafkaError>>,
     /// Whether the brokers are reachable through the bootstrap Service, if that was tried.
@@ -92,6 +94,12 @@ pub struct ScalingReport {
 }
 
 impl ScalingReport {
+    /// Whether all remaining work waits for a maintenance window.
+    pub fn waits_for_window(&self) -> bool {
+        let is_waiting = self.rebalance.as_ref().is_some_and(|rebalance| rebalance.state == maintenance::WAITING);
+        is_waiting && self.failure.is_none() && self.retiring.is_empty()
+    }
+
     /// When to take the next step; `None` if there is none. Small partitions are copied within a second. For copies
     /// that take hours, reading all partitions each second would be a waste.
     pub fn next_step_after(&self) -> Option<Duration> {
@@ -99,11 +107,16 @@ impl ScalingReport {
         let is_active = rebalance.is_some() || !self.retiring.is_empty() || !self.kept.is_empty();
         let left = rebalance.and_then(|rebalance| rebalance.estimated_seconds).unwrap_or(0);
         let seconds = u64::try_from(left / 60).unwrap_or(0).clamp(1, 10);
-        (is_active && self.blocked.is_none()).then(|| Duration::from_secs(seconds))
+        (is_active && self.blocked.is_none() && !self.waits_for_window()).then(|| Duration::from_secs(seconds))
     }
 }
 
 impl ReconcileReport {
+    /// Whether each broker is ready, and either runs the current spec or waits for a maintenance window.
+    pub fn is_rollout_idle(&self) -> bool {
+        self.brokers.iter().all(|broker| is_done(broker) || self.deferred.contains(&broker.id))
+    }
+
     /// Whether the brokers have just reported a restore that has not ended.
     pub fn is_restoring(&self) -> bool {
         self.view.iter().flatten().any(restore::is_running)
@@ -160,6 +173,7 @@ pub fn status(cluster: &Cluster, valid: &ValidatedCluster, report: &ReconcileRep
         brokers: broker_list,
         rollout: Some(rollout),
         rebalance: report.scaling.rebalance.clone().or(previous.rebalance),
+        maintenance: valid.window.status().cloned(),
         backup: report.backup.as_ref().map(backup::status).or(previous.backup).filter(|_| has_backup),
         conditions: conditions::merge(&previous.conditions, new_conditions, generation, now),
     }
@@ -196,6 +210,11 @@ pub fn is_settled(status: &ClusterStatus) -> bool {
 /// Reason of a rollout once all brokers are ready and run the current spec.
 pub const COMPLETE: &str = "Complete";
 
+/// Whether the operator restarts no broker at present, because the rollout is complete or waits for a maintenance window.
+pub fn is_idle(rollout: &RolloutStatus) -> bool {
+    [COMPLETE, maintenance::WAITING].contains(&&*rollout.reason)
+}
+
 /// Reason while a pod mounts a volume that has to be deleted.
 pub const VOLUME_MOUNTED: &str = "VolumeMounted";
 
@@ -223,7 +242,9 @@ fn new_conditions(
     let is_paused = valid.pause == Pause::Everything;
     // During a pause, Ready says whether clients can use what there is.
     let of_clients = [&brokers_ready, &available, &reachable];
-    let of_spec = [&storage, &configuration].into_iter().chain(&restoring).chain([&complete]);
+    let of_spec = [&storage, &configuration].into_iter().chain(&restoring);
+    // A wait of several days must not keep a GitOps tool from applying what depends on the Cluster.
+    let of_spec = of_spec.chain((!is_idle(rollout)).then_some(&complete));
     let of_spec = of_spec.chain(of_clients).chain([&scaled_in]);
     // It is the cause if a new broker has neither a pod nor a bound volume.
     let cause = listeners_ready.iter().filter(|_| valid.brokers.iter().any(|broker| external.awaits_route(broker.id)));
@@ -257,6 +278,12 @@ fn new_conditions(
             new_condition("Reconciling", !is_paused, reconciling, phase.message.clone()),
             new_condition("Stalled", false, "Progressing", ""),
         );
+    } else if let Some(message) = deferred_work(&complete, balanced.as_ref()) {
+        summarize(
+            new_condition("Ready", true, maintenance::WAITING, message),
+            new_condition("Reconciling", false, maintenance::WAITING, ""),
+            new_condition("Stalled", false, "Reconciled", ""),
+        );
     } else {
         summarize(
             new_condition("Ready", true, "Reconciled", "the brokers are reachable through the bootstrap Service"),
@@ -285,6 +312,12 @@ fn new_conditions(
         Some(new_condition(type_, true, found.reason, found.message.clone()))
     }));
     all
+}
+
+/// Describes the rollout and the scaling that wait for a maintenance window; `None` if neither does.
+fn deferred_work(complete: &NewCondition, balanced: Option<&NewCondition>) -> Option<String> {
+    let waiting = std::iter::once(complete).chain(balanced).filter(|phase| phase.reason == maintenance::WAITING);
+    waiting.map(|phase| phase.message.clone()).reduce(|first, second| format!("{first}; {second}"))
 }
 
 /// The condition `Paused`; `None` if the Cluster is not paused.
@@ -418,18 +451,8 @@ fn listeners(valid: &ValidatedCluster, report: &ReconcileReport, previous: &[Lis
         }
         format!("{}:{}", names::bootstrap_host(&valid.name, &valid.namespace), listener.port)
     };
-    let awaits_rollout = |listener: &Listener| {
-        let has_waited = previous
-            .iter()
-            .any(|status| status.name == listener.name && client_access::awaits_rollout(listener, status));
-        report.observed.pods.iter().any(|(id, live)| {
-            let Some(config_map) = report.observed.config_maps.get(id) else { return false };
-            // The rollout writes the ConfigMap before the broker may stop.
-            let is_outdated = (has_waited || pod::ports(live).all(|(_, name)| name != listener.name))
-                && !build::has_config(live, config_map);
-            is_outdated || !build::serves(config_map, listener, &valid.listeners)
-        })
-    };
+    let awaits_rollout =
+        |listener: &Listener| !brokers_without_listener(listener, valid, &report.observed, previous).is_empty();
     let trusted = |listener: &Listener| {
         let state = &report.certificates;
         let read = state.listeners.get(&listener.name).map_or(&state.authority, |own| &own.authority);

@@ -16,6 +16,7 @@ use super::broker_settings::BrokerSettings;
 use super::brokers::BrokerSet;
 use super::build::VERSION_SOURCE;
 use super::external::ExternalAddresses;
+use super::maintenance::WindowState;
 use super::operator_settings::OperatorSettings;
 use super::pod_additions::Additions;
 use super::resolved::{Broker, Image, Storage};
@@ -88,6 +89,8 @@ pub fn validate(cluster: &Cluster, observed: &ObservedCluster, operator: &Operat
     let cluster_ca = authority(&spec.cluster_ca, names::REPLACE_CLUSTER_CA_ANNOTATION);
     let clients_ca = authority(&spec.clients_ca, names::REPLACE_CLIENTS_CA_ANNOTATION);
 
+    let window = window(cluster, observed, &mut errors);
+
     let images = Images { cluster, observed, operator, target: &target };
     let external = ExternalAddresses { cluster: &name, listeners: &spec.listeners, observed };
     let external_hosts = external.bootstrap_hosts();
@@ -132,6 +135,7 @@ pub fn validate(cluster: &Cluster, observed: &ObservedCluster, operator: &Operat
         restarts: restart_requests(cluster, observed),
         http_services: http_service::validate(cluster, observed, operator),
         pause,
+        window,
         operator_namespace: operator.namespace.clone(),
         assigns_users: operator.assigns_users,
         omitted: operator.omitted,
@@ -171,6 +175,14 @@ fn pause(cluster: &Cluster) -> Pause {
         (false, true) => Pause::Rollout,
         (false, false) => Pause::Nothing,
     }
+}
+
+fn window(cluster: &Cluster, observed: &ObservedCluster, errors: &mut Vec<ValidationError>) -> WindowState {
+    let state = WindowState::at(cluster.spec.maintenance.as_ref(), observed.time_zone.as_ref(), observed.time);
+    state.unwrap_or_else(|error| {
+        errors.push(error);
+        WindowState::Invalid
+    })
 }
 
 /// The Secret that most of the existing brokers mount. They trust only those that have the same, so a Cluster that adopts

@@ -15,6 +15,7 @@ use odradek_crds::tiered_storage::TieredStorage;
 use super::authority_source::AuthoritySource;
 use super::broker_settings::BrokerSettings;
 use super::http_service::{HttpServices, ServiceKind};
+use super::maintenance::WindowState;
 use super::omitted::OmittedKinds;
 use super::pod_additions::Additions;
 use super::resolved::{Broker, Image, Restore, Storage};
@@ -100,6 +101,8 @@ pub struct ValidatedCluster {
     pub restarts: RequestHistory,
     /// What the operator must not change.
     pub pause: Pause,
+    /// Whether restarts and copies that can wait may start.
+    pub window: WindowState,
     /// Namespace of the operator.
     pub operator_namespace: String,
     /// See [`super::operator_settings::OperatorSettings::assigns_users`].

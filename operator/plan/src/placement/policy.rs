@@ -61,6 +61,8 @@ pub struct Policy {
     pub relieves_volumes: bool,
     /// The brokers whose volumes can still be enlarged, and therefore need no relief.
     pub growable: BTreeSet<i32>,
+    /// The maintenance window that copies for load wait for, as the end of a message; `None` if they may start.
+    pub awaited_window: Option<String>,
     /// The charges of the steps of the last day.
     pub spent: Spent,
     /// [`Step::unfinished`] of the last step.

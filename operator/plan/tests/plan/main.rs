@@ -15,6 +15,7 @@ mod http_services;
 mod listener_choice;
 mod listeners;
 mod local_broker;
+mod maintenance;
 mod placement;
 mod planned;
 mod real_broker;

@@ -15,6 +15,7 @@ spec:
   hostSpread: Preferred
   rack: {topologyKey: example.com/zone, zones: [b, a]}
   rollout: {paused: false}
+  maintenance: {timeZone: Europe/Berlin, windows: [{days: [Sunday, Saturday], start: "22:00", end: "04:00"}]}
   rebalance: {onScale: false, onLoad: Replicas, onFullVolume: false, paused: false, throttleBytesPerSec: 10000000}
   config: {log.retention.ms: 604800000, log.cleaner.min.cleanable.ratio: 0.5, auto.create.topics.enable: false, num.partitions: "3"}
   logging:

@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 
 use futures::StreamExt as _;
+use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use kube::Client;
 use odradek_crds::Kind;
 use serde::Deserialize;
@@ -45,6 +46,8 @@ fn table(yaml: &str) -> Table {
     };
     let yaml = yaml.replace("$VERSION", env!("CARGO_PKG_VERSION"));
     let yaml = yaml.replace("$NEXT_MINOR", &version(1)).replace("$SECOND_NEXT_MINOR", &version(2));
+    let [start, end] = [12, 13].map(|hours| (Timestamp::now() + SignedDuration::from_hours(hours)).strftime("%H:%M"));
+    let yaml = yaml.replace("$CLOSED_WINDOW", &format!("{{start: '{start}', end: '{end}'}}"));
     serde_json::from_value(objects(&yaml).remove(0)).unwrap()
 }
 
@@ -100,7 +103,7 @@ async fn record<'a>(client: &Client, table: &'a Table, name: &'a str) -> (&'a st
     for step in start.into_iter().chain(&table.cycles[name]) {
         steps.push((step, recording.take(step).await));
     }
-    // During a pause, Ready does not say that the brokers have the spec.
+    // During a pause, and while a change waits for a maintenance window, Ready does not say that the brokers have the spec.
     if name != "pause" {
         recording.history.check().unwrap_or_else(|error| panic!("{name}: {error:#}"));
     }

@@ -162,6 +162,15 @@ cycles:
     do: [change: {Cluster: {rollout: null}}]
     expect: {Cluster: *ready}
     reason: All brokers have the setting that changed during the pause.
+  - step: a setting changes while no maintenance window is open
+    do: [change: {Cluster: {maintenance: {windows: [$CLOSED_WINDOW]}, config: {num.partitions: 9}}}]
+    expect:
+      Cluster: [Healthy, Current, Ready=True/WaitingForMaintenanceWindow]
+    reason: The wait can last for days, and any other result would block later sync waves and dependent Kustomizations.
+  - step: the maintenance windows are removed
+    do: [change: {Cluster: {maintenance: null}}]
+    expect: {Cluster: *ready}
+    reason: All brokers have the setting that was waiting.
 
   outage:
   - step: a partition has no leader

@@ -145,6 +145,17 @@ pub(super) struct BucketRestore {
     pub(super) removes_field: bool,
 }
 
+/// What lets a change happen that waits for a maintenance window.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub(super) enum WaitEnd {
+    /// The request for a restart, which the status advises.
+    Request,
+    /// The removal of `spec.maintenance`.
+    Removal,
+    /// A window that opens at the next full minute.
+    Clock,
+}
+
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(super) enum Attack {
     /// Writes this one of `extremes::ALL`. After a restart, the operator finds it in a list instead of a watch.
@@ -219,6 +230,11 @@ pub(super) enum Action {
     RevertRotation(Slot),
     /// Requests two restarts, and returns to the first value.
     RevertRestart,
+    /// Makes a change that needs a restart, while no maintenance window is open.
+    DeferChange {
+        is_zone_known: bool,
+    },
+    EndWait(WaitEnd),
     Attack(Attack),
     DeleteOwned(Kind, &'static str),
     /// Kills the operator at one of its next writes, before or after the API server gets it.

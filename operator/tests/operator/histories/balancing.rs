@@ -43,7 +43,8 @@ async fn run(
 pub(crate) async fn a_short_history_is_clean(client: &Client, config: &Config) {
     let relief = [Episode { need: Need::Fill, disturbance: Disturbance::AutoGrow, stop: Some(Stop::After(3)) }];
     let (skew, fill) = (run(client, config, "skew", &SHORT, None), run(client, config, "fill", &relief, None));
-    tokio::try_join!(skew, fill).unwrap();
+    let waiting = [Episode { need: Need::Fill, disturbance: Disturbance::ClosedWindow, stop: None }];
+    tokio::try_join!(skew, fill, run(client, config, "window", &waiting, None)).unwrap();
 }
 
 #[tokio::test]

@@ -26,6 +26,8 @@ pub(super) struct Expectations {
     pub(super) volume: Option<String>,
     /// Whether an action may have replaced the broker's pod.
     pub(super) may_restart: bool,
+    /// The uid of the pod that has to keep running, because its restart waits for a maintenance window.
+    pub(super) deferred_pod: Option<String>,
     pub(super) clients: Clients,
     /// The topics and groups with their ids.
     ids: BTreeMap<(Kind, String), String>,
@@ -75,6 +77,10 @@ impl Expectations {
                 ensure!(is_kept, "{kind:?} {MANUAL} was changed or deleted, although nobody asked for that");
             }
         }
+        ensure!(
+            self.deferred_pod.as_ref().is_none_or(|pod| pod == uid(&now.broker.pod)),
+            "the broker was restarted although no maintenance window is open"
+        );
         if self.has_lost_volume(now) {
             let is_expected = self.may_restart && *volume(now) == now.broker.pod;
             ensure!(is_expected, "the volume was deleted, although nobody asked for that");
@@ -93,6 +99,7 @@ impl Expectations {
     /// Checks that the operator has reached the state that the specs describe.
     pub(super) async fn check_converged(&self, now: &Snapshot) -> Result<()> {
         states::check_cluster(now)?;
+        states::check_waiting(now, self.deferred_pod.is_some())?;
         for member in &now.resources.members {
             states::check_member(now, member).with_context(|| describe(member))?;
             ensure!(
@@ -118,6 +125,7 @@ impl Expectations {
             ids: objects.map(|(key, object)| (key.clone(), object.id.clone())).collect(),
             owners: owners.map(|member| uid(member).to_owned()).collect(),
             clients: self.clients.after(&now, self.has_lost_volume(&now)),
+            deferred_pod: self.deferred_pod.take(),
             resources: now.resources,
             ..Self::default()
         };

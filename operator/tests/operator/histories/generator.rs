@@ -5,7 +5,7 @@ use odradek_harness::Random;
 
 use super::actions::{
     Action, Attack, BucketRestore, Cascade, ClaimSource, ClusterEdit, ConnectAction, Credentials, Edit, ListenerEdit,
-    Login, RestoreMistake, SavedSecrets, Spec, initial,
+    Login, RestoreMistake, SavedSecrets, Spec, WaitEnd, initial,
 };
 use super::extremes;
 use super::features::{self, Feature, Features};
@@ -81,6 +81,10 @@ pub(super) fn generate(seed: u64, steps: usize) -> History {
         generator.insert_bucket_restores();
     }
     generator.insert_balancing_edits();
+    if seed.is_multiple_of(3) {
+        // The first seeds do not wait for the clock.
+        generator.insert_deferred_change([WaitEnd::Request, WaitEnd::Removal, WaitEnd::Clock][(seed / 3 % 3) as usize]);
+    }
     History { features: generator.features, actions: generator.actions }
 }
 
@@ -309,10 +313,41 @@ impl Generator {
         }
         // With a check of their own, the edits do not weaken the expectations for the next action.
         edits.push(Action::Settle);
+        let position = self.position_after_check();
+        self.actions.splice(position..position, edits);
+    }
+
+    /// Lets a change wait for a maintenance window, until the next action that may need a restart of the broker.
+    fn insert_deferred_change(&mut self, end: WaitEnd) {
+        let needs_no_restart = |action: &&Action| {
+            matches!(
+                action,
+                Action::Settle
+                    | Action::Create(..)
+                    | Action::Edit(..)
+                    | Action::Move { .. }
+                    | Action::Delete(..)
+                    | Action::Recreate(_)
+                    | Action::DeleteSecret(_)
+                    | Action::EditSecret(_)
+                    | Action::ReplaceCa { .. }
+                    | Action::KillOperator { .. }
+                    | Action::FailWrite { .. }
+                    | Action::DelayWatches { .. }
+            )
+        };
+        let first = self.position_after_check();
+        let last = first + self.actions[first..].iter().take_while(needs_no_restart).count();
+        self.actions.insert(last, Action::EndWait(end));
+        let change = Action::DeferChange { is_zone_known: !self.one_in(4) };
+        self.actions.splice(first..first, [Action::EditCluster(Namespace::Home, ClusterEdit::Repair), change]);
+    }
+
+    /// A random position at the start or after one of the checks.
+    fn position_after_check(&mut self) -> usize {
         let follows_check = |index: &usize| *index == 0 || self.actions[index - 1] == Action::Settle;
         let positions: Vec<usize> = (0..=self.actions.len()).filter(follows_check).collect();
-        let position = self.pick(&positions);
-        self.actions.splice(position..position, edits);
+        self.pick(&positions)
     }
 
     fn bucket_restore(&mut self) -> BucketRestore {

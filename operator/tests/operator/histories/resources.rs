@@ -26,6 +26,8 @@ pub(super) const GROUP_SETTING: &str = "consumer.session.timeout.ms";
 /// A topic and a group, and a super user, which an administrator has created without resources.
 pub(super) const MANUAL: &str = "manual";
 pub(super) const ROOT: &str = "root";
+/// A time zone that the schema accepts, but no database contains.
+pub(super) const UNKNOWN_ZONE: &str = "Europe/Atlantis";
 /// Both Clusters have this name, so their namespace identifies them.
 pub(super) const CLUSTER: &str = "c";
 pub(super) const CLAIM: &str = "data-c-0";

@@ -47,7 +47,7 @@ const fn home(edit: ClusterEdit) -> Action {
     Action::EditCluster(Namespace::Home, edit)
 }
 
-pub(super) const SEARCHES: [Search; 14] = [
+pub(super) const SEARCHES: [Search; 15] = [
     // After its next start, the operator no longer sees the tenant's resources.
     search(PlantedBug::ObjectsParsedTogether, "Outdated", |actions| {
         let [earlier @ .., Action::Create(slot, _) | Action::Edit(slot, Edit::Change(_) | Edit::Pause)] = actions
@@ -110,5 +110,8 @@ pub(super) const SEARCHES: [Search; 14] = [
     }),
     search(PlantedBug::EarlierRotationsForgotten, "the revert has changed the password", |actions| {
         matches!(actions, [.., Action::RevertRotation(_)])
+    }),
+    search(PlantedBug::RestartedOutsideWindow, "no maintenance window is open", |actions| {
+        matches!(actions, [.., Action::DeferChange { .. }])
     }),
 ];

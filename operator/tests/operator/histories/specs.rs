@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 //! The specs and patches that the people in a history write.
 
+use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use serde_json::{Value, json};
 
 use super::actions::{ClusterEdit, Edit, ListenerEdit, Login, Spec};
@@ -51,6 +52,17 @@ pub(super) fn cluster_patch(namespaces: &Namespaces, place: Namespace, present: 
         }),
     };
     json!({"spec": spec})
+}
+
+/// The beginning of a later minute.
+pub(super) fn minutes_from_now(minutes: i64) -> Timestamp {
+    Timestamp::from_second((Timestamp::now().as_second() / 60 + minutes) * 60).unwrap()
+}
+
+/// A daily window of one hour that opens at this time. India is always five and a half hours ahead of UTC.
+pub(super) fn maintenance(opens: Timestamp) -> Value {
+    let local = |minutes: i64| (opens + SignedDuration::from_mins(330 + minutes)).strftime("%H:%M").to_string();
+    json!({"timeZone": "Asia/Kolkata", "windows": [{"start": local(0), "end": local(60)}]})
 }
 
 /// A patch of a Cluster's status with a record of balancing that no operator would write.

@@ -6,6 +6,7 @@ mod bucket;
 mod bucket_restore;
 mod connect;
 mod earlier_states;
+mod maintenance;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -254,6 +255,8 @@ impl World {
             Action::RevertRotation(slot) => Box::pin(self.revert_rotation(slot)).await?,
             Action::Attack(attack) => Box::pin(self.attack(attack)).await?,
             Action::RevertRestart => Box::pin(self.revert_restart()).await?,
+            Action::DeferChange { is_zone_known } => Box::pin(self.defer_change(is_zone_known)).await?,
+            Action::EndWait(end) => Box::pin(self.end_wait(end)).await?,
             Action::DeleteOwned(kind, name) => Box::pin(self.delete_owned(kind, name)).await?,
             Action::KillOperator { write, is_applied } => {
                 self.connection.disturb_write(write, is_applied, Effect::Kill);

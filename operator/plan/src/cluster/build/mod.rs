@@ -31,8 +31,8 @@ pub use http_service::{ServiceObjects, deployment, http_service};
 pub use network_policy::keep_former_ports;
 pub use routes::{outdated_routes, routes};
 pub use services::external_services;
-pub(super) use stateful_set::has_config;
 pub use stateful_set::{VERSION_SOURCE, image_of, restarts_of, restore_of, secret_of, spec_hash, version_of};
+pub(super) use stateful_set::{has_config, has_former_address};
 pub use volume_reader::volume_reader;
 
 use super::http_service::ServiceKind;

@@ -24,7 +24,7 @@ use super::broker_config::client_listeners;
 use super::listener_security::{AUTHORITY_FILE, CERTIFICATE_FILE, CLIENTS_AUTHORITY_FILE, KEY_FILE};
 use super::{broker_selector, cluster_selector, labels, owned_metadata, scheduling};
 use crate::cluster::certificates::{OPERATOR_KEYS_FILE, listener_files};
-use crate::cluster::external::advertises_node;
+use crate::cluster::external::{advertises_node, to_text};
 use crate::cluster::pod::CONTAINER;
 use crate::cluster::pod_additions::{ADDITIONS_ANNOTATION, PodAdditions};
 use crate::cluster::pod_layout::{
@@ -39,6 +39,9 @@ use crate::request_history::RequestHistory;
 
 /// Annotation of the pod template with a hash of the configuration, so that a change creates a new revision.
 const CONFIG_ANNOTATION: &str = "odradek.dev/config";
+/// Prefix of the pod template's annotations with the advertised address of each external listener. The ConfigMap cannot show
+/// what a running broker advertises, since it is written before the restart.
+const ADDRESS_ANNOTATION_PREFIX: &str = "odradek.dev/advertised-";
 /// Annotation of the pod template with a hash of the ServiceAccount's annotations, if the brokers use workload identity.
 const IDENTITY_ANNOTATION: &str = "odradek.dev/workload-identity";
 /// Annotation of the StatefulSet with a hash of its pod template as the operator built it.
@@ -178,6 +181,15 @@ pub(in crate::cluster) fn has_config(pod: &Pod, config_map: &ConfigMap) -> bool 
     pod.annotations().get(CONFIG_ANNOTATION) == Some(&config_hash(config_map))
 }
 
+/// Whether the pod advertises an external address that the broker no longer has.
+pub(in crate::cluster) fn has_former_address(pod: &Pod, broker: &Broker) -> bool {
+    address_annotations(broker).any(|(key, address)| pod.annotations().get(&key).is_some_and(|live| *live != address))
+}
+
+fn address_annotations(broker: &Broker) -> impl Iterator<Item = (String, String)> {
+    broker.advertised.iter().map(|(name, address)| (format!("{ADDRESS_ANNOTATION_PREFIX}{name}"), to_text(address)))
+}
+
 fn config_hash(config_map: &ConfigMap) -> String {
     fingerprint::of(&serde_json::Value::from(file_of(config_map)))
 }
@@ -198,6 +210,7 @@ fn pod_template(valid: &ValidatedCluster, broker: &Broker, image: &Image, config
     all_labels.extend(scheduling::host_spread_label(valid));
     let mut annotations = additions.annotations;
     annotations.insert(CONFIG_ANNOTATION.into(), config_hash(config_map));
+    annotations.extend(address_annotations(broker));
     annotations.extend(identity_hash(valid).map(|hash| (IDENTITY_ANNOTATION.to_owned(), hash)));
     annotations.extend(valid.restarts.last.clone().map(|value| (names::RESTART_ANNOTATION.to_owned(), value)));
     PodTemplateSpec {

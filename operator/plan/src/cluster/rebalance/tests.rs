@@ -110,6 +110,34 @@ fn new_brokers_get_their_share_once_all_of_them_have_joined() {
     assert!(!Reasons::of(&scene.cluster, &scene.valid()).any());
 }
 
+#[test]
+fn scaling_waits_for_a_window_unless_it_is_requested_or_replaces_lost_replicas() {
+    let windows = json!({"windows": [{"start": "02:00", "end": "04:00"}]});
+    let waiting = |replicas: i32| {
+        let mut scene = Scene::new(replicas.max(3), &json!({"replicas": replicas, "maintenance": windows}));
+        let Decision { moves, status, .. } = scene.decide(false, 0);
+        assert_eq!((moves.len(), status.state.as_str(), status.started_at), (0, maintenance::WAITING, None));
+        assert!(status.message.unwrap().contains("opens on Thursday, 1970-01-01 at 02:00 (UTC)"));
+        scene
+    };
+    let request = |scene: &mut Scene, value: &str| {
+        scene.cluster.annotations_mut().insert(names::REBALANCE_ANNOTATION.into(), value.into());
+        scene.decide(false, 0).moves.len()
+    };
+    for replicas in [2, 4] {
+        let mut scene = waiting(replicas);
+        assert_eq!(request(&mut scene, "dry-run"), 0);
+        assert_ne!(request(&mut scene, "now"), 0);
+
+        let mut scene = waiting(replicas);
+        scene.observed.time = at(2 * 3600).0;
+        assert!(!scene.decide(false, 0).moves.is_empty());
+    }
+    let mut scene = waiting(2);
+    scene.layout.brokers[2].is_alive = false;
+    assert!(!scene.decide(true, 0).moves.is_empty());
+}
+
 /// Broker 0 was alone, and has 12 partitions of `t`. The 50 of `__consumer_offsets` are on the brokers 0 and 1 so far.
 fn growing_from_one_broker(existing: i32, spec: &Value) -> Scene {
     let mut scene = Scene::new(existing, spec);

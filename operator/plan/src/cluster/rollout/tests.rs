@@ -53,7 +53,7 @@ impl Model {
         Self {
             wanted: 0,
             brokers: (0..BROKERS).map(broker).collect(),
-            conditions: Conditions { formed: true, paused: false, controller: Some(1) },
+            conditions: Conditions { formed: true, paused: false, controller: Some(1), can_wait: BTreeSet::new() },
             had_faults: false,
             restarts: 0,
         }
@@ -83,7 +83,10 @@ impl Model {
         };
         for id in plan(&self.states(), &self.conditions).write {
             let wanted = self.wanted;
+            let must_wait = self.must_wait(id);
             let broker = &mut self.brokers[id as usize];
+            let is_unchanged = broker.config_map == wanted && broker.stateful_set == wanted;
+            assert!(is_unchanged || !must_wait, "broker {id} was changed outside of a window: {broker:?}");
             if broker.config_map != wanted {
                 if !may_write() {
                     return;
@@ -106,6 +109,7 @@ impl Model {
             self.delete_pod(id);
         }
         if let Some(id) = next.restart.filter(|_| may_write()) {
+            assert!(!self.must_wait(id), "broker {id} was restarted outside of a window: {self:?}");
             let stopped = self.brokers[id as usize].state;
             for other in self.brokers.iter().filter(|other| other.id != id) {
                 assert!(other.state >= stopped, "broker {id} was stopped while another one is worse: {self:?}");
@@ -113,6 +117,10 @@ impl Model {
             // The controller agrees: the others are in sync, or this one is not.
             self.delete_pod(id);
         }
+    }
+
+    fn must_wait(&self, id: i32) -> bool {
+        self.conditions.can_wait.contains(&id) && self.brokers[id as usize].state == PodState::Ready
     }
 
     fn delete_pod(&mut self, id: i32) {
@@ -162,7 +170,7 @@ fn history(seed: u64, has_faults: bool) -> Model {
     let (mut random, mut model) = (Random::new(seed), Model::new());
     for _ in 0..150 {
         let id = random.between(0, BROKERS as u64) as i32;
-        match random.between(0, 20) {
+        match random.between(0, 21) {
             // A correction or another mistake.
             0 => model.wanted = random.between(0, 6) as u32,
             1 => model.conditions.controller = Some(id),
@@ -178,6 +186,12 @@ fn history(seed: u64, has_faults: bool) -> Model {
                 model.delete_pod(id);
                 model.had_faults = true;
             }
+            // A window opens or closes. While it is closed, one broker may be unable to wait.
+            20 if model.conditions.can_wait.is_empty() => {
+                let urgent = random.between(0, 2 * BROKERS as u64) as i32;
+                model.conditions.can_wait = (0..BROKERS).filter(|other| *other != urgent).collect();
+            }
+            20 => model.conditions.can_wait.clear(),
             4..10 => model.reconcile(random.between(0, 6) as u32),
             _ => model.advance(id),
         }
@@ -192,6 +206,11 @@ fn an_interrupted_rollout_never_stops_two_brokers_and_ends_with_the_current_spec
         let mut model = history(seed, seed % 2 == 1);
         // Whatever happened, a good spec reaches all brokers without help.
         model.wanted = 8;
+        model.finish();
+        // Without a window, it reaches the brokers that have failed or cannot wait.
+        let is_settled = |state: &BrokerState| is_done(state) || model.must_wait(state.id);
+        assert!(model.states().iter().all(is_settled), "seed {seed}: {model:?}");
+        model.conditions.can_wait.clear();
         model.finish();
         assert!(model.is_complete(), "seed {seed}: {model:?}");
         let restarts = model.restarts;
@@ -245,6 +264,19 @@ fn a_paused_rollout_changes_no_existing_broker() {
     let next = plan(&states, &model.conditions);
     assert_eq!((next.write, next.replace, next.restart), (BTreeSet::new(), BTreeSet::new(), None));
     assert!(next.current.is_some());
+}
+
+#[test]
+fn a_step_that_the_end_of_a_window_has_interrupted_holds_up_no_broker_that_cannot_wait() {
+    let mut model = Model::new();
+    model.wanted = 2;
+    model.reconcile(u32::MAX);
+    model.conditions.can_wait = [0, 1].into();
+    model.finish();
+    let revisions: Vec<_> = model.brokers.iter().map(|broker| (broker.stateful_set, broker.pod.unwrap().0)).collect();
+    assert_eq!(revisions, [(2, 0), (0, 0), (2, 2)]);
+    let next = plan(&model.states(), &model.conditions);
+    assert_eq!((next.current, next.deferred), (None, [0, 1].into()));
 }
 
 #[test]

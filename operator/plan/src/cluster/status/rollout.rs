@@ -6,6 +6,7 @@ use odradek_crds::cluster::RolloutStatus;
 use odradek_crds::names;
 
 use super::{COMPLETE, ReconcileReport};
+use crate::cluster::maintenance;
 use crate::cluster::pod::{self, PodState};
 use crate::cluster::rollout::{BrokerState, WorkloadState, is_done};
 use crate::cluster::validated::{Pause, ValidatedCluster};
@@ -32,6 +33,8 @@ pub(super) fn status(previous: &ClusterStatus, valid: &ValidatedCluster, report:
         "Paused".to_owned()
     } else if let Some(failure) = &report.restart {
         failure.reason.to_owned()
+    } else if !report.deferred.is_empty() && report.is_rollout_idle() {
+        maintenance::WAITING.to_owned()
     } else {
         match state.as_deref() {
             Some("Running" | "Starting" | "Stopping" | "Missing") | None => progress(previous, report).to_owned(),
@@ -70,11 +73,11 @@ fn progress(previous: &ClusterStatus, report: &ReconcileReport) -> &'static str 
     let is_new = |broker: &BrokerState| previous.brokers.iter().all(|known| known.id != broker.id);
     if previous.version.is_none() {
         "Creating"
-    } else if report.brokers.iter().any(is_outdated) {
+    } else if report.brokers.iter().any(|broker| is_outdated(broker) && !report.deferred.contains(&broker.id)) {
         "Rolling"
     } else if before == SCALING || report.brokers.iter().any(is_new) {
         SCALING
-    } else if [COMPLETE, BROKERS_NOT_READY].contains(&before) {
+    } else if [COMPLETE, maintenance::WAITING, BROKERS_NOT_READY].contains(&before) {
         BROKERS_NOT_READY
     } else {
         "Rolling"
@@ -128,6 +131,13 @@ pub(super) fn condition(valid: &ValidatedCluster, report: &ReconcileReport, roll
             ),
         };
         message = format!("{message}; {detail}");
+    }
+    if let Some(window) = valid.window.awaited().filter(|_| !report.deferred.is_empty()) {
+        let deferred = report.deferred.len();
+        message = format!(
+            "{message}; the restart of {deferred} broker(s) waits for {window}; to restart all brokers now, run \
+             `odradek restart`"
+        );
     }
     if let Some(reported) = mismatch(valid, report).filter(|_| rollout.reason == VERSION_MISMATCH) {
         let wanted = &valid.version;

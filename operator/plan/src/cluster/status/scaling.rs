@@ -3,6 +3,7 @@
 
 use super::ReconcileReport;
 use crate::balancing;
+use crate::cluster::maintenance;
 use crate::cluster::rebalance::state;
 use crate::cluster::validated::ValidatedCluster;
 use crate::conditions::{ConditionStatus, NewCondition, new_condition};
@@ -28,13 +29,17 @@ pub(super) fn balanced(report: &ReconcileReport) -> Option<NewCondition> {
     Some(new_condition("Balanced", false, rebalance.state.clone(), message))
 }
 
-/// Whether all brokers that have to leave are gone. It is a part of `Ready`, without a condition of its own.
+/// Whether all brokers that have to leave are gone, or wait for a maintenance window. It is a part of `Ready`, without a
+/// condition of its own.
 pub(super) fn scaled_in(valid: &ValidatedCluster, report: &ReconcileReport) -> NewCondition {
     let type_ = "ScaledIn";
     let mut left = valid.leaving.iter().filter(|id| !report.scaling.removed.contains(id));
     let Some(first) = left.next() else { return new_condition(type_, true, "Complete", "") };
     if let Some(failure) = &report.scaling.failure {
         return new_condition(type_, false, failure.reason, failure.message.clone());
+    }
+    if report.scaling.waits_for_window() {
+        return new_condition(type_, true, maintenance::WAITING, "");
     }
     if report.scaling.retiring.contains(first) {
         return new_condition(

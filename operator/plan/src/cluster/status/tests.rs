@@ -71,8 +71,9 @@ fn written(cluster: &mut Cluster, report: &mut ReconcileReport, now: i64) -> Clu
     let workload = |broker: &Broker| build::broker(&valid, broker).workload;
     let state = |broker: &Broker| planner::broker_state(broker, workload(broker).as_ref(), &report.observed);
     report.brokers = valid.brokers.iter().map(state).collect();
-    let conditions = planner::Conditions { formed: true, ..planner::Conditions::default() };
-    report.current = planner::plan(&report.brokers, &conditions).current;
+    let can_wait = planner::brokers_that_can_wait(cluster, &valid, &report.observed);
+    let plan = planner::plan(&report.brokers, &planner::Conditions { formed: true, can_wait, ..Default::default() });
+    (report.current, report.deferred) = (plan.current, plan.deferred);
     let status = status(cluster, &valid, report, &at(now));
     cluster.status = Some(status.clone());
     status
@@ -103,6 +104,34 @@ fn a_broker_that_cannot_pull_its_image_completes_no_rollout() {
     assert_eq!(status.version.as_deref(), Some(env!("CARGO_PKG_VERSION")));
     assert_eq!(condition(&status, "Ready"), "True/Reconciled");
     assert_eq!(status.brokers[1].blocked_since, None);
+}
+
+#[test]
+fn a_change_that_waits_for_a_window_leaves_the_cluster_ready_but_hides_no_failure() {
+    let mut cluster = cluster(2);
+    let (mut healthy, mut failing) = (report(&cluster, &[ready(), ready()]), report(&cluster, &[ready(), json!({})]));
+    written(&mut cluster, &mut healthy, 10);
+    let windows = json!({"windows": [{"days": ["Saturday"], "start": "22:00", "end": "04:00"}]});
+    (cluster.spec.maintenance, cluster.metadata.generation) = (serde_json::from_value(windows).unwrap(), Some(2));
+    cluster.spec.config.insert("num.partitions".into(), json!(3));
+    let status = written(&mut cluster, &mut healthy, 20);
+    let found = ["Ready", "Reconciling", "RolloutComplete"].map(|type_| condition(&status, type_));
+    assert_eq!(found, ["True", "False", "False"].map(|status| format!("{status}/WaitingForMaintenanceWindow")));
+    assert_eq!(
+        (status.observed_generation, json!(status.maintenance)["windowEnd"].as_str()),
+        (Some(2), Some("1970-01-04T04:00:00Z"))
+    );
+    let message = &conditions::find(&status.conditions, "Ready").unwrap().message;
+    let expected =
+        "restart of 2 broker(s) waits for the maintenance window that opens on Saturday, 1970-01-03 at 22:00 (UTC)";
+    assert!(message.contains(expected), "{message}");
+
+    assert_eq!(condition(&written(&mut cluster, &mut failing, 30), "Ready"), "False/Rolling");
+
+    cluster.spec.maintenance.as_mut().unwrap().time_zone = Some("Europe/Berln".into());
+    let status = written(&mut cluster, &mut healthy, 40);
+    assert_eq!(condition(&status, "Stalled"), "True/InvalidMaintenance");
+    assert_eq!(condition(&status, "RolloutComplete"), "False/WaitingForMaintenanceWindow");
 }
 
 #[test]

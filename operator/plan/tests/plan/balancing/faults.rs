@@ -102,9 +102,12 @@ impl History {
         for (name, fault) in faults {
             let pause = self.random.between(1, 120) as u32;
             self.run.advance(pause)?;
+            // A third of the faults happen outside of the maintenance windows.
+            self.run.policy.awaited_window = pause.is_multiple_of(3).then(|| "the next window".into());
             fault(self).context(name)?;
             *self.run.counts.entry(name.into()).or_default() += 1;
         }
+        self.run.policy.awaited_window = None;
         self.run.finish_scaling()
     }
 

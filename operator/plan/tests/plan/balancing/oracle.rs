@@ -188,6 +188,7 @@ impl<'a> Change<'a> {
         };
         let has_passed = |since: Option<u32>, minutes: u32| since.is_none_or(|since| cluster.now - since >= minutes);
         ensure!(is_enabled, "the policy forbids the move");
+        ensure!(*rule != Rule::Replicas || policy.awaited_window.is_none(), "no maintenance window is open");
         ensure!(cluster.brokers.iter().all(|broker| has_passed(Some(broker.started_at), uptime)), "too little uptime");
         ensure!(cluster.brokers.iter().all(|broker| !broker.is_fenced), "a broker is fenced");
         ensure!(!partition.is_pinned, "the partition is pinned");

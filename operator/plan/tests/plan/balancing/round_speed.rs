@@ -114,6 +114,7 @@ async fn balancing_speed_of_a_round() {
         previous: &empty,
         growable: BTreeSet::new(),
         waits_for: None,
+        awaited_window: None,
         now_ms: 0,
     };
     let stored = plan_round(&kafka, &key, &input).await.status;

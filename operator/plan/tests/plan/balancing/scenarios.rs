@@ -26,6 +26,7 @@ pub(super) const SCENARIOS: &[(PlantedBug, Scenario, &str)] = &[
     (PlantedBug::GrowthStaysBehind, growth_leaves_with_its_replica, "the volume is already at its goal"),
     (PlantedBug::PinIgnored, pinned_leaders_stay, "the partition is pinned"),
     (PlantedBug::CopiedBeforeLeaders, no_copy_replaces_a_leader_move, "leader moves would suffice"),
+    (PlantedBug::CopiedOutsideWindow, copies_for_load_wait_for_a_window, "no maintenance window is open"),
 ];
 
 #[test]
@@ -115,6 +116,24 @@ fn slow_copies_follow_each_other() -> Result<Run> {
     run.check_verdict("NeedsReplicaMoves")?;
     run.policy.moves_replicas = true;
     run.advance(7 * HOUR)?;
+    finish(run, Rule::Replicas, 3, "Complete")
+}
+
+fn copies_for_load_wait_for_a_window() -> Result<Run> {
+    let mut cluster = Cluster::new(2, 1);
+    for _ in 0..6 {
+        cluster.add("orders", &[0]).bytes = 1e9;
+    }
+    // This partition raises the daily bound.
+    let archive = cluster.add("archive", &[0, 1]);
+    (archive.bytes, archive.written, archive.read) = (1e11, 0.0, 0.0);
+    let mut run = Run::new(cluster);
+    run.policy.awaited_window = Some("the weekend".into());
+    run.advance(7 * HOUR)?;
+    run.check_verdict("Waiting")?;
+    ensure!(run.verdict.message().ends_with("wait for the weekend"), "{:?}", run.verdict);
+    run.policy.awaited_window = None;
+    run.advance(HOUR)?;
     finish(run, Rule::Replicas, 3, "Complete")
 }
 

@@ -35,6 +35,8 @@ pub(super) enum Disturbance {
     ManualMove,
     /// Another client writes absurd figures into the status.
     ForgedStatus,
+    /// A rollout, and possibly a drain, wait for a maintenance window until the need is met.
+    ClosedWindow,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -47,10 +49,22 @@ pub(super) struct Episode {
 
 pub(super) fn generate(seed: u64) -> [Episode; EPISODES] {
     use Disturbance::{
-        AutoGrow, ForgedStatus, ManualMove, Nothing, PauseCluster, PauseRebalance, Rollout, Scale, Silence,
+        AutoGrow, ClosedWindow, ForgedStatus, ManualMove, Nothing, PauseCluster, PauseRebalance, Rollout, Scale,
+        Silence,
     };
-    let disturbances =
-        [Nothing, Silence, Scale, Scale, Rollout, PauseCluster, PauseRebalance, AutoGrow, ManualMove, ForgedStatus];
+    let disturbances = [
+        Nothing,
+        Silence,
+        Scale,
+        Scale,
+        Rollout,
+        PauseCluster,
+        PauseRebalance,
+        AutoGrow,
+        ManualMove,
+        ForgedStatus,
+        ClosedWindow,
+    ];
     let mut random = Random::new(seed);
     let mut below = |end: usize| random.between(0, end as u64) as usize;
     std::array::from_fn(|_| {

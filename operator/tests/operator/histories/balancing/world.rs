@@ -19,7 +19,7 @@ use odradek_plan::placement::{Layout, LayoutPartition, Move, Space};
 use serde_json::{Value, json};
 
 use super::episodes::{Disturbance, Episode, Need};
-use crate::histories::specs::forged_balancing_status;
+use crate::histories::specs::{forged_balancing_status, maintenance, minutes_from_now};
 use crate::rollouts::uids;
 use crate::support::loads::{CONDITIONAL_REASSIGNMENT, FakeLoads, TIME_DIVISOR};
 use crate::support::writes::{Stop, Writes};
@@ -144,7 +144,7 @@ impl World {
         self.replace_operator(stop);
         self.replace_topic(&format!("topic{number}"), need);
         Box::pin(self.disturb(number, episode)).await?;
-        if disturbance == Disturbance::Scale {
+        if matches!(disturbance, Disturbance::Scale | Disturbance::ClosedWindow) {
             // Scaling chooses other replicas, between which leaders alone may not be able to even the load out.
             return self.settle(None).await;
         }
@@ -195,6 +195,7 @@ impl World {
                 self.run_rounds((episode.need == Need::Fill).then_some("a time when the volume could grow")).await?;
                 self.edit(json!({"storage": {"autoGrow": null}})).await?;
             }
+            Disturbance::ClosedWindow => Box::pin(self.wait_for_window(number, episode.need)).await?,
             Disturbance::ManualMove => self.observed.lock().unwrap().wants_manual_move = true,
             Disturbance::ForgedStatus => {
                 let forged = Patch::Merge(forged_balancing_status([i64::MAX, i64::MIN, -1][number % 3]));
@@ -202,6 +203,24 @@ impl World {
             }
         }
         Ok(())
+    }
+
+    /// Checks that the need is met while changes wait for a window, and then removes the windows.
+    async fn wait_for_window(&mut self, number: usize, need: Need) -> Result<()> {
+        // A cordoned broker takes no leaders, so the other brokers could not reach the goal for a skew.
+        let replicas = if need == Need::Fill { 3 } else { self.brokers };
+        let held = |layout: Layout| layout.brokers.get(replicas).map(|leaving| layout.replicas_on(leaving.id));
+        let (pods, before) = (uids::<Pod>(&self.test).await, held(self.layout()));
+        let (windows, config) = (maintenance(minutes_from_now(12 * 60)), json!({"num.partitions": number + 2}));
+        self.edit(json!({"maintenance": windows, "config": config, "replicas": replicas})).await?;
+        self.settle_as("True/WaitingForMaintenanceWindow", Some(need)).await?;
+        ensure!(uids::<Pod>(&self.test).await == pods, "a broker was stopped outside of a window");
+        ensure!(held(self.layout()) == before, "a broker was drained outside of a window");
+        if before.is_some() {
+            self.check_balanced("False/WaitingForMaintenanceWindow").await?;
+        }
+        (self.outdated, self.brokers) = (pods, replicas);
+        self.edit(json!({"maintenance": null})).await
     }
 
     fn loads<T>(&self, f: impl FnOnce(&mut FakeLoads) -> T) -> T {
@@ -331,13 +350,18 @@ impl World {
 
     /// Reconciles until the Cluster is ready, nothing moves, and the need is met.
     async fn settle(&mut self, need: Option<Need>) -> Result<()> {
+        self.settle_as("True/Reconciled", need).await
+    }
+
+    /// As [`Self::settle`], with this status and reason of the condition `Ready`.
+    async fn settle_as(&mut self, ready: &str, need: Option<Need>) -> Result<()> {
         let begun = Instant::now();
         loop {
             Box::pin(self.reconcile()).await?;
             let (live, layout) = (self.test.cluster(NAME).await, self.layout());
             let (status, verdict) = (live.status.as_ref().context("no status")?, automatic(&live).reason);
             let is_settled = status.observed_generation == live.metadata.generation
-                && cluster_condition(&live, "Ready") == "True/Reconciled"
+                && cluster_condition(&live, "Ready") == ready
                 && !["", "Measuring", "Waiting", "Moving"].contains(&&*verdict)
                 && !layout.partitions.iter().any(LayoutPartition::is_moving)
                 && need.is_none_or(|need| verdict == "Complete" && is_relieved(need, &layout));

@@ -9,8 +9,8 @@ use serde_json::Value;
 use super::limits;
 use crate::histories::features::Feature;
 use crate::histories::resources::{
-    BUCKET_KEY, BUCKET_SECRET, CLUSTER, GROUP_SETTING, Kind, TOPIC_SETTING, VALID_KEY, condition, describe, file,
-    is_deleted, is_true, items, name, state, text,
+    BUCKET_KEY, BUCKET_SECRET, CLUSTER, GROUP_SETTING, Kind, TOPIC_SETTING, UNKNOWN_ZONE, VALID_KEY, condition,
+    describe, file, is_deleted, is_true, items, name, state, text,
 };
 use crate::histories::snapshot::{Snapshot, WORKING, subject};
 
@@ -19,6 +19,7 @@ pub(super) fn check_cluster(now: &Snapshot) -> Result<()> {
     let expected = match &cluster["spec"] {
         spec if spec["paused"] == true => "Paused",
         spec if spec["template"]["pod"].is_object() => "PodRefused",
+        spec if spec["maintenance"]["timeZone"] == UNKNOWN_ZONE => "InvalidMaintenance",
         _ => "Ready",
     };
     ensure!(state(cluster) == expected, "expected {expected}: {}", describe(cluster));
@@ -32,6 +33,18 @@ pub(super) fn check_cluster(now: &Snapshot) -> Result<()> {
     let is_applied = now.broker.for_passwords.is_some() == now.resources.accepts_passwords();
     ensure!(expected != "Ready" || is_applied, "the Cluster is ready, but its broker has other listeners");
     check_bucket(now)
+}
+
+/// Checks that the status reports a wait for a maintenance window exactly if there is one.
+pub(super) fn check_waiting(now: &Snapshot, is_deferred: bool) -> Result<()> {
+    let cluster = &now.resources.cluster;
+    let complete = condition(cluster, "RolloutComplete");
+    let is_reported = complete["status"] == "False" && complete["reason"] == "WaitingForMaintenanceWindow";
+    ensure!(is_reported == is_deferred, "a change waits: {is_deferred}, but the status says {complete}");
+    let wanted = &cluster["spec"]["resources"];
+    let is_applied = wanted.is_null() || *wanted == now.broker.pod["spec"]["containers"][0]["resources"];
+    ensure!(is_applied || is_deferred, "no change waits, but the broker lacks the resources {wanted}");
+    Ok(())
 }
 
 fn check_bucket(now: &Snapshot) -> Result<()> {

@@ -79,6 +79,7 @@ impl Balancer<'_> {
         let (rule, layout) = (Rule::Replicas, self.planner.layout);
         let sources = self.sources(rule);
         if sources.is_empty()
+            || (self.policy.awaited_window.is_some() && !self.planner.planted.has(PlantedBug::CopiedOutsideWindow))
             || !self.has_uptime(COPY_UPTIME)
             || layout.partitions.iter().any(LayoutPartition::is_moving)
         {
@@ -159,6 +160,9 @@ impl Balancer<'_> {
         if would_copy_help && is_above_floor && self.policy.moves_replicas {
             if !self.has_uptime(COPY_UPTIME) {
                 return measuring(&problem);
+            }
+            if let Some(window) = &self.policy.awaited_window {
+                return Verdict::Waiting(format!("{problem}; the copies that would help wait for {window}"));
             }
             return Verdict::Waiting(format!(
                 "{problem}; if that lasts, replicas move when their cooldown and all reassignments have ended"
