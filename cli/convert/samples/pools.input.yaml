@@ -104,7 +104,7 @@ spec:
   entityOperator: {topicOperator: {watchedNamespace: topics}, userOperator: {secretPrefix: kafka-}}
   cruiseControl: {autoRebalance: [{mode: remove-brokers}]}
   kafkaExporter: {}
-  maintenanceTimeWindows: ["* * 0-1 ? * SUN"]
+  maintenanceTimeWindows: ["* * 0-1 ? * SUN", "* * 3 1 * ?"]
 ---
 apiVersion: kafka.strimzi.io/v1
 kind: KafkaNodePool

@@ -110,6 +110,13 @@ spec:
   deletionPolicy: Retain
   logging:
     level: warn
+  maintenance:
+    timeZone: UTC
+    windows:
+      - days:
+          - Sunday
+        end: "02:00"
+        start: "00:00"
   rack:
     topologyKey: topology.kubernetes.io/zone
   rebalance:

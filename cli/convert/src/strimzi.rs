@@ -15,6 +15,7 @@ mod context;
 mod field;
 mod input;
 mod listener;
+mod maintenance;
 mod metadata;
 mod namespaces;
 mod rebalance;

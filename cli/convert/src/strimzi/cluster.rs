@@ -12,7 +12,7 @@ use super::brokers::Brokers;
 use super::context::Context;
 use super::field::Field;
 use super::secrets::Part;
-use super::{listener, metadata, services, setting, template, tiered_storage};
+use super::{listener, maintenance, metadata, services, setting, template, tiered_storage};
 use crate::resource::compact;
 use crate::{Severity, names, validate};
 
@@ -57,6 +57,7 @@ pub(super) fn convert(context: &Context<'_>, brokers: &Brokers<'_>, users: &BTre
         "rack": rack(&kafka.get("rack")),
         "logging": logging(&kafka.get("logging")),
         "rebalance": rebalance(&spec.get("cruiseControl")),
+        "maintenance": maintenance::convert(&spec.get("maintenanceTimeWindows")),
         "clusterCa": authority(context, &spec.get("clusterCa"), "cluster-ca", trusts_cluster_ca),
         "clientsCa": authority(context, &spec.get("clientsCa"), "clients-ca", has_client_certificates),
         "template": template::convert(context, brokers, &service),
@@ -125,7 +126,6 @@ fn report_others(spec: &Field<'_>, brokers: &Brokers<'_>) {
     kafka
         .get("quotas")
         .lose("a Cluster has no default quotas; set them with kafka-configs.sh (docs/guides/security.md)");
-    spec.get("maintenanceTimeWindows").lose("Odradek has no such windows; spec.rollout.paused postpones restarts");
 }
 
 /// Any authorizer becomes that of ACLs, so that a client has no permission unless a rule gives it.
