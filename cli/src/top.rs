@@ -166,7 +166,7 @@ fn table_text(traffic: &ClusterTraffic, table: Table) -> String {
         Table::Partitions => {
             let rows = traffic.partitions.iter().map(|row| {
                 let [bytes_in, bytes_out, writes, reads] = rate_cells(Some(row.rates));
-                [format!("{}:{}", row.topic, row.partition), or_dash(row.leader), bytes_in, bytes_out, writes, reads]
+                [format!("{}-{}", row.topic, row.partition), or_dash(row.leader), bytes_in, bytes_out, writes, reads]
             });
             output::table(["PARTITION", "LEADER", "IN/S", "OUT/S", "WRITES/S", "READS/S"], rows)
         }

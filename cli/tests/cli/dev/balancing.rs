@@ -138,7 +138,7 @@ fn write_and_read(bootstrap: &str, sizes: [usize; PARTITIONS], stop: &Receiver<(
 fn leaders_spread_without_a_lost_record_and_top_names_the_hot_partition() {
     let scenario = Scenario::start(1200, [500, 500, 500, 4000, 500, 500]);
     let dev = &scenario.dev;
-    wait_until("top names the hot partition", || dev.ok(&["top", "partitions", "--limit=1"]).contains("orders:3"));
+    wait_until("top names the hot partition", || dev.ok(&["top", "partitions", "--limit=1"]).contains("orders-3"));
     wait_until("the console names it", || Console::of(dev).get("/traffic?sort=out", NOTHING).body.contains("orders-3"));
     wait_until("the loads are known", || scenario.imbalance().is_some());
     wait_until("broker 0 has given up leaders", || {
