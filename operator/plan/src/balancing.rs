@@ -52,7 +52,7 @@ pub struct Round {
     pub step: Step,
     /// The brokers' loads before the step; empty if they are unknown.
     pub brokers: Vec<BrokerLoad>,
-    /// The highest load in percent of the mean; `None` if the loads are unknown, or none is above `balance.min.load`.
+    /// See [`placement::Totals::imbalance_percent`]; `None` if the loads are unknown.
     pub imbalance_percent: Option<u32>,
     /// The time until the next round.
     pub next_after: Duration,
@@ -102,9 +102,7 @@ pub async fn plan_round(kafka: &dyn Kafka, cluster: &ClusterKey, input: &RoundIn
             Err(problem) => without_step(previous, unmeasured(&policy, problem), interval.min(RETRY_INTERVAL)),
         }
     };
-    let busy = totals.brokers.iter().filter(|broker| broker.load > totals.measurement.min_load);
-    let imbalance_percent = busy.map(|broker| broker.load_percent).max();
-    Round { brokers: totals.brokers, imbalance_percent, ..round }
+    Round { brokers: totals.brokers, imbalance_percent: Some(totals.imbalance_percent), ..round }
 }
 
 /// Starts the moves of a step, and then its elections. Returns the refused moves, each with the reason.

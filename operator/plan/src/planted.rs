@@ -6,6 +6,8 @@
 pub enum PlantedBug {
     /// Every broker above the mean gives up load.
     NoThreshold,
+    /// `balance.min.load` applies to a broker's whole load, and not to the part above the mean.
+    FloorForWholeLoad,
     /// Leaders move by the average of five minutes alone.
     ShortAverageOnly,
     /// The target of a move may become almost as busy as the source was.

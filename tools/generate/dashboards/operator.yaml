@@ -50,7 +50,7 @@ rows:
 - title: Balancing
   panels:
   - title: Load of the busiest broker
-    description: As a multiple of the mean, with a line at 1 for comparison. Clusters with a low or unknown load are left out.
+    description: As a multiple of the mean, with a line at 1 for comparison. A small difference counts as 1, and Clusters with an unknown load are left out.
     queries:
     - legend: "{{namespace}} {{name}}"
       expr: max by (namespace, name) (odradek_operator_load_imbalance) or label_replace(vector(1), "name", "even load", "", "")

@@ -4,7 +4,7 @@
 use super::setting::{BrokerSetting, for_all_brokers, obeyed};
 use crate::SettingKind;
 
-/// The broker setting for the load below which an imbalance is not worth a move.
+/// The broker setting for the load by which a broker may exceed the mean without a move, a warning or an alert.
 pub const BALANCE_MIN_LOAD: &str = "balance.min.load";
 /// The broker setting that shortens all durations of balancing, for tests and demonstrations.
 pub const BALANCE_TIME_DIVISOR: &str = "balance.time.divisor";
@@ -13,10 +13,10 @@ pub(super) const SETTINGS: &[BrokerSetting] = &[
     for_all_brokers(obeyed(
         BALANCE_MIN_LOAD,
         SettingKind::Long { min: 0 },
-        "5000000",
-        "Load below which a broker gives up no leaders; copies of replicas need ten times as much. Load \
-         is a cost in bytes per second that includes replication and 16 KiB for each write or read. Not \
-         in Kafka.",
+        "50000000",
+        "Load by which a broker must exceed the brokers' mean before anything moves or is reported. Load \
+         is a cost in bytes per second that includes replication and 16 KiB for each write or read. The \
+         default takes roughly a tenth of a core. Not in Kafka.",
     )),
     obeyed(
         BALANCE_TIME_DIVISOR,

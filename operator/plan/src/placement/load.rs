@@ -76,7 +76,7 @@ impl PartitionLoad {
 pub struct Measurement {
     /// The setting `balance.time.divisor`, which shortens all durations for tests and demonstrations.
     pub time_divisor: u32,
-    /// The highest `balance.min.load` of the brokers. A load up to this floor is not worth a move.
+    /// The highest `balance.min.load` of the brokers. A difference in load up to this floor is not worth a move.
     pub min_load: u64,
     /// The shortest time for which a broker has measured.
     pub uptime_ms: u64,

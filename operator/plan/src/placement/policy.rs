@@ -4,8 +4,9 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use super::Move;
 use super::load::exceeds;
+use super::{Measurement, Move};
+use crate::planted::{Planted, PlantedBug};
 
 /// A broker above this percentage of the mean load starts to give up load.
 pub(super) const BUSY_PERCENT: i128 = 120;
@@ -17,6 +18,16 @@ pub(super) const HIGH_PERCENT: i128 = 110;
 pub(super) const LOW_PERCENT: i128 = 90;
 /// A volume is relieved if its forecast is above this percentage.
 pub(super) const FULL_PERCENT: i128 = 80;
+
+/// Whether a load is so far above the mean that it matters, which no ratio can tell: one small client takes a broker of an idle
+/// cluster far above the mean. The difference is also the most that moves can gain.
+///
+/// `percent` is the threshold that the caller applies to the ratio. [`BUSY_PERCENT`] requires the whole `balance.min.load`, and
+/// the lower thresholds require proportionally less, so that noise does not start and stop a rule at the floor either.
+pub(super) fn is_significant(load: i128, mean: i128, percent: i128, measurement: Measurement) -> bool {
+    let surplus = if Planted::default().has(PlantedBug::FloorForWholeLoad) { load } else { load - mean };
+    surplus * (BUSY_PERCENT - 100) > i128::from(measurement.min_load) * (percent - 100)
+}
 
 /// Whether a volume needs relief. Below half of its capacity, retention may still end the growth of new topics.
 pub(super) fn is_filling(used: i128, growth: i128, capacity: i128) -> bool {

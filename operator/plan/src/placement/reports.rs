@@ -10,8 +10,8 @@ use std::time::Duration;
 
 use odradek_wire::messages::{LoadAverages, LoadReport, PartitionLoadReport, TopicLoadReport};
 
-use super::load::{BrokerSums, DAILY, HOURLY, SHORT, exceeds, relative_loads};
-use super::policy::{UNEVEN_PERCENT, is_filling};
+use super::load::{BrokerSums, DAILY, HOURLY, SHORT, exceeds, percent, relative_loads};
+use super::policy::{BUSY_PERCENT, UNEVEN_PERCENT, is_filling, is_significant};
 use super::{BrokerLoad, Layout, LayoutPartition, Measurement, PartitionLoad, Policy, Rates, Rule, Space};
 use crate::planted::{Planted, PlantedBug};
 
@@ -62,6 +62,8 @@ pub struct Totals {
     pub measurement: Measurement,
     /// The loads, by ascending broker id.
     pub brokers: Vec<BrokerLoad>,
+    /// The highest load in percent of the mean; 100 if it exceeds the mean by no more than `balance.min.load`.
+    pub imbalance_percent: u32,
     /// Whether a rule may have work to do, so that the layout and the details have to be read.
     pub needs_layout: bool,
 }
@@ -89,20 +91,21 @@ pub fn totals(brokers: &BTreeSet<i32>, reports: &Reports, policy: &Policy) -> Re
             *growth.entry(caused.broker_id).or_default() += i128::from(caused.growth);
         }
     }
-    let total = sums.values().map(|sums| sums.load).sum();
+    let mean = sums.values().map(|sums| sums.load).sum::<i128>() / brokers.len().max(1) as i128;
+    let highest = sums.values().map(|sums| sums.load).max().unwrap_or(0);
     let threshold = if Planted::default().has(PlantedBug::NoThreshold) { 100 } else { UNEVEN_PERCENT };
-    let is_busy = |sums: &BrokerSums| {
-        sums.load > i128::from(measurement.min_load) && exceeds(sums.load * brokers.len() as i128, threshold, total)
-    };
+    let is_uneven = exceeds(highest, threshold, mean) && is_significant(highest, mean, threshold, measurement);
     let needs_relief = |(id, sums): (&i32, &BrokerSums)| {
         let growth = measurement.forecast_growth(growth.get(id).copied().unwrap_or(0));
         policy.allows(Rule::Volume, *id) && is_filling(sums.used, growth, sums.capacity)
     };
     let needs_layout = policy.unfinished.iter().any(|(rule, id)| brokers.contains(id) && policy.allows(*rule, *id))
         || loads().any(|load| load.misplaced_leaders > 0)
-        || ((policy.moves_leaders || policy.moves_replicas) && sums.values().any(is_busy))
+        || ((policy.moves_leaders || policy.moves_replicas) && is_uneven)
         || sums.iter().any(needs_relief);
-    Ok(Totals { measurement, brokers: relative_loads(&sums), needs_layout })
+    let imbalance_percent =
+        if is_significant(highest, mean, BUSY_PERCENT, measurement) { percent(highest, mean) } else { 100 };
+    Ok(Totals { measurement, brokers: relative_loads(&sums), imbalance_percent, needs_layout })
 }
 
 /// Enters the loads of all partitions, and the placement settings of their topics, into the layout.

@@ -55,6 +55,21 @@ fn a_broker_goes_on_to_its_goal_after_the_daily_bound() {
 }
 
 #[test]
+fn work_begins_at_the_floor_and_is_given_up_at_half_of_it() {
+    // Broker 0 is 12 million above the mean.
+    let moves = |min_load, unfinished: &[(Rule, i32)]| {
+        let mut layout = skewed();
+        layout.measurement.as_mut().unwrap().min_load = min_load;
+        let step =
+            automatic_step(&layout, &Policy { unfinished: unfinished.iter().copied().collect(), ..everything() });
+        assert!(!step.moves.is_empty() || step == Step::default(), "{step:?}");
+        step.moves.len()
+    };
+    assert_eq!([11_999_999, 12_000_000].map(|floor| moves(floor, &[])), [4, 0]);
+    assert_eq!([23_999_999, 24_000_000].map(|floor| moves(floor, &[(Rule::Leaders, 0)])), [4, 0]);
+}
+
+#[test]
 fn replicas_are_copied_one_at_a_time_and_only_if_allowed() {
     let mut layout = measured(2, (0..20).map(|index| busy(index, &[0], 1_000_000)));
     let forbidden = automatic_step(&layout, &Policy { moves_replicas: false, ..everything() });

@@ -16,7 +16,7 @@ pub(super) const SHORT: usize = 0;
 pub(super) const HOURLY: usize = 1;
 pub(super) const DAILY: usize = 2;
 pub(super) const MEGABYTE: f64 = 1e6;
-/// `balance.min.load`.
+/// The usual `balance.min.load`. It is so low that the model's traffic matters.
 pub(super) const MIN_LOAD: f64 = 0.1 * MEGABYTE;
 const COPIED_BYTES_PER_MINUTE: f64 = 60.0 * 500.0 * MEGABYTE;
 
@@ -199,6 +199,8 @@ pub(super) fn positions(ids: &[i32]) -> Vec<usize> {
 #[derive(Clone)]
 pub(super) struct Cluster {
     pub(super) now: u32,
+    /// `balance.min.load`; `None` leaves it at the brokers' default.
+    pub(super) min_load: Option<f64>,
     pub(super) brokers: Vec<Broker>,
     /// The partitions of a topic are next to each other.
     pub(super) partitions: Vec<Partition>,
@@ -208,7 +210,7 @@ impl Cluster {
     /// Brokers that have just started, with ample space.
     pub(super) fn new(brokers: usize, racks: usize) -> Self {
         let broker = |id| Broker { rack: id % racks, capacity: 1e15, ..Broker::default() };
-        Self { now: 0, brokers: (0..brokers).map(broker).collect(), partitions: Vec::new() }
+        Self { now: 0, min_load: Some(MIN_LOAD), brokers: (0..brokers).map(broker).collect(), partitions: Vec::new() }
     }
 
     /// Adds a partition of 1 GB, to which clients write 1 MB a second for one reader.

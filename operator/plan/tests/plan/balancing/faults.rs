@@ -9,7 +9,7 @@ use odradek_model::OFFSETS_TOPIC;
 use odradek_plan::placement::{Reports, Wish};
 use odradek_wire::messages::LoadReport;
 
-use super::cluster::{Broker, DAY, HOUR, MEGABYTE, Meter, Partition, WINDOWS};
+use super::cluster::{Broker, DAY, HOUR, MEGABYTE, MIN_LOAD, Meter, Partition, WINDOWS};
 use super::run::{ROUND, ReportFault, Run};
 use super::scenarios::SCENARIOS;
 use super::seeds::{enough_meet_goals, print_spread, run_seeds};
@@ -20,7 +20,7 @@ const NEW_TOPIC_PREFIX: &str = "new";
 
 type Fault = fn(&mut History) -> Result<()>;
 
-const FAULTS: [(&str, Fault); 18] = [
+const FAULTS: [(&str, Fault); 19] = [
     ("restart", History::restart),
     ("scale-out", History::scale_out),
     ("scale-in", History::scale_in),
@@ -41,6 +41,7 @@ const FAULTS: [(&str, Fault); 18] = [
     ("absurd report", |history| history.damage_reports(&ABSURDITIES)),
     ("full volume", History::fill_volume),
     ("hostile tenant", History::heat_coolest_broker),
+    ("default floor", History::use_default_floor),
 ];
 
 const ABSURDITIES: [fn(&mut Reports); 6] = [
@@ -241,6 +242,17 @@ impl History {
         self.run.cluster.brokers[id].capacity = self.run.cluster.used()[id] / 0.85;
         self.run.advance(HOUR)?;
         self.run.cluster.brokers[id].capacity = self.capacity;
+        Ok(())
+    }
+
+    /// For two hours, the traffic is small beside `balance.min.load`. A tenant makes it uneven meanwhile.
+    fn use_default_floor(&mut self) -> Result<()> {
+        self.run.finish_scaling()?;
+        self.run.cluster.min_load = None;
+        self.set_tenant_reads(Some(self.coolest_broker()));
+        self.run.advance(2 * HOUR)?;
+        self.set_tenant_reads(None);
+        self.run.cluster.min_load = Some(MIN_LOAD);
         Ok(())
     }
 

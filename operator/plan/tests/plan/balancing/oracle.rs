@@ -6,14 +6,23 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::{Context as _, Result, bail, ensure};
 use odradek_model::OFFSETS_TOPIC;
-use odradek_plan::placement::{Layout, Move, MoveReason, Plan, Policy, Rule, Step, Verdict, Wish};
+use odradek_plan::placement::{Layout, Move, MoveReason, Plan, Policy, Rule, Step, Totals, Verdict, Wish};
 
-use super::cluster::{Cluster, DAILY, DAY, HOUR, HOURLY, MIN_LOAD, Meter, Partition, SHORT, costs, positions};
+use super::cluster::{Cluster, DAILY, DAY, HOUR, HOURLY, MEGABYTE, Meter, Partition, SHORT, costs, positions};
 
 /// Reports contain whole numbers, so a share of the mean or of a volume may differ from the planner's by this much.
 const ROUNDING: f64 = 1e-4;
 const FORECAST_SECONDS: f64 = 6.0 * 3600.0;
 const WEEK_SECONDS: f64 = 7.0 * 86_400.0;
+/// The load that keeps one core busy. In docs/performance.md, a small request costs three replicas 207 µs, and its load is
+/// eight times 16 KiB.
+const LOAD_OF_A_CORE: f64 = 630.0 * MEGABYTE;
+
+/// The load by which a broker may exceed the mean without any consequence. Whatever the default is, it must ignore a twentieth
+/// of a core.
+fn floor(cluster: &Cluster) -> f64 {
+    cluster.min_load.unwrap_or(LOAD_OF_A_CORE / 20.0) * (1.0 - ROUNDING)
+}
 
 /// An automatic move that has passed the checks.
 pub(super) struct CheckedMove {
@@ -87,6 +96,11 @@ impl<'a> Planned<'a> {
         self.loads[broker][window] * self.loads.len() as f64 / total
     }
 
+    /// The load by which a broker exceeds the mean.
+    fn surplus(&self, broker: usize, window: usize) -> f64 {
+        self.loads[broker][window] - self.loads.iter().map(|load| load[window]).sum::<f64>() / self.loads.len() as f64
+    }
+
     /// The used share of a volume, without the bytes that the broker can delete because they are in the bucket.
     fn used(&self, broker: usize) -> f64 {
         (self.bytes[broker] - self.uploaded[broker]) / self.cluster.brokers[broker].capacity
@@ -100,8 +114,8 @@ impl<'a> Planned<'a> {
         if rule == Rule::Volume {
             return self.used(broker) > 0.5 - ROUNDING && self.forecast(broker) > 0.8 - ROUNDING;
         }
-        let floor = if rule == Rule::Replicas { 10.0 * MIN_LOAD } else { MIN_LOAD };
-        windows(rule).iter().all(|at| self.load(broker, *at) > 1.2 - ROUNDING && self.loads[broker][*at] > floor)
+        let floor = floor(self.cluster);
+        windows(rule).iter().all(|at| self.load(broker, *at) > 1.2 - ROUNDING && self.surplus(broker, *at) > floor)
     }
 
     /// Whether leader moves can take a broker from above the trigger to 1.15 without taking another one above 1.1. The slack
@@ -200,6 +214,8 @@ impl<'a> Change<'a> {
         ensure!(!is_cordoned(*target) && (leader == former || !is_cordoned(leader)), "the target is cordoned");
         let leaves_zone = is_in_zone(cluster, partition, former) && !is_in_zone(cluster, partition, leader);
         ensure!(!leaves_zone, "the leader leaves its zone");
+        let is_small = before.surplus(*source, HOURLY) <= floor(cluster) / 2.0;
+        ensure!(!is_small || matches!(rule, Rule::Volume | Rule::Zone), "the load is too small for a move");
         if *rule != Rule::Volume {
             ensure!(&*partition.topic != OFFSETS_TOPIC, "the partition is internal");
             ensure!(has_passed(partition.moved_at, HOUR), "the cooldown after a move has not ended");
@@ -263,6 +279,7 @@ fn check_placement<'a>(cluster: &'a Cluster, next: &Move) -> Result<(&'a Partiti
 impl Oracle {
     /// Checks and records a step that has not started yet. Each move must be justified after those before it.
     pub(super) fn check_step(&mut self, cluster: &Cluster, policy: &Policy, step: &Step) -> Result<()> {
+        check_complaint(cluster, policy, &step.verdict)?;
         if step.moves.is_empty() && step.unfinished.is_empty() {
             self.triggered.clear();
             return check_elections(cluster, step, &[]);
@@ -329,6 +346,31 @@ impl Oracle {
         ensure!(is_within, "{count} moves with {bytes:.0} bytes exceed the daily bound of {rule:?}");
         Ok(())
     }
+}
+
+/// Checks that no verdict calls a small load uneven. A complaint may last until the load is at half of the floor.
+fn check_complaint(cluster: &Cluster, policy: &Policy, verdict: &Verdict) -> Result<()> {
+    let is_complaint = match verdict {
+        Verdict::HotPartition(_) | Verdict::NeedsReplicaMoves(_) => true,
+        Verdict::Moving(_) => false,
+        _ => verdict.message().contains("busier"),
+    };
+    if is_complaint {
+        let (planned, is_new) = (Planned::new(cluster), !policy.was_uneven && policy.unfinished.is_empty());
+        let least = if is_new { floor(cluster) } else { floor(cluster) / 2.0 };
+        let matters = (0..cluster.brokers.len()).any(|id| planned.surplus(id, HOURLY) > least);
+        ensure!(matters, "the load is too small for the verdict {verdict:?}");
+    }
+    Ok(())
+}
+
+/// Checks that a small load does not raise the figure that the alert watches.
+pub(super) fn check_imbalance(cluster: &Cluster, totals: &Totals) -> Result<()> {
+    let loads = || totals.brokers.iter().map(|broker| broker.load as f64);
+    let surplus = loads().fold(0.0, f64::max) - loads().sum::<f64>() / totals.brokers.len() as f64;
+    let percent = totals.imbalance_percent;
+    ensure!(percent == 100 || surplus > floor(cluster), "the load is too small for an imbalance of {percent} %");
+    Ok(())
 }
 
 fn check_elections(cluster: &Cluster, step: &Step, changes: &[Change<'_>]) -> Result<()> {

@@ -1,23 +1,24 @@
 // SPDX-License-Identifier: Apache-2.0
 //! The load reports of the simulated brokers.
 
-use odradek_model::OFFSETS_TOPIC;
+use odradek_model::{BALANCE_MIN_LOAD, BrokerSetting, OFFSETS_TOPIC};
 use odradek_plan::placement::{BrokerReport, Reports};
 use odradek_wire::messages::{
     CausedLoad, LoadAverages, LoadReport, MovedPartition, PartitionLoadReport, TopicLoadReport,
 };
 
-use super::cluster::{Cluster, DAILY, DAY, HOURLY, MIN_LOAD, Meter, Partition, SHORT, rack_name};
+use super::cluster::{Cluster, DAILY, DAY, HOURLY, Meter, Partition, SHORT, rack_name};
 
 /// The reports of all brokers that are not fenced. `detail` is `LoadReport::TOTALS` or `LoadReport::ALL`.
 pub(super) fn reports(cluster: &Cluster, detail: i8) -> Reports {
     let ids = 0..cluster.brokers.len() as i32;
+    let min_load = cluster.min_load.map_or_else(default_min_load, round);
     let loads = cluster.brokers.iter().zip(cluster.rack_reads()).map(|(broker, rack_reads)| LoadReport {
         rack_reads: averages(|_| rack_reads),
         is_reported: true,
         uptime_ms: ms_since(cluster, broker.started_at),
         time_divisor: 1,
-        min_load: MIN_LOAD as i64,
+        min_load,
         caused: ids.clone().map(|broker_id| CausedLoad { broker_id, ..CausedLoad::default() }).collect(),
         ..LoadReport::default()
     });
@@ -32,6 +33,10 @@ pub(super) fn reports(cluster: &Cluster, detail: i8) -> Reports {
     }
     let all = loads.into_iter().zip(cluster.spaces()).map(|(load, space)| BrokerReport { load, space: Some(space) });
     ids.zip(all).filter(|(id, _)| !cluster.brokers[*id as usize].is_fenced).collect()
+}
+
+fn default_min_load() -> i64 {
+    BrokerSetting::find(BALANCE_MIN_LOAD).unwrap().default.parse().unwrap()
 }
 
 fn ms_since(cluster: &Cluster, minute: u32) -> i64 {

@@ -156,6 +156,7 @@ impl Run {
             let unfinished = self.policy.unfinished.clone();
             return Ok(Step { verdict: Verdict::Measuring(String::new()), unfinished, ..Step::default() });
         };
+        oracle::check_imbalance(&self.cluster, &totals)?;
         if self.skips_quiet_rounds && self.may_skip_round(&totals) {
             let verdict = if self.busy.is_empty() { Verdict::Even } else { self.verdict.clone() };
             return Ok(Step { verdict, ..Step::default() });

@@ -14,6 +14,7 @@ type Scenario = fn() -> Result<Run>;
 pub(super) const SCENARIOS: &[(PlantedBug, Scenario, &str)] = &[
     (PlantedBug::NoThreshold, a_burst_moves_nothing, "has not reached the trigger"),
     (PlantedBug::ShortAverageOnly, a_burst_moves_nothing, "has not reached the trigger"),
+    (PlantedBug::FloorForWholeLoad, a_small_load_is_left_alone, "the load is too small"),
     (PlantedBug::NoMargin, a_hot_partition_stays, "within the margin"),
     (PlantedBug::NoCooldown, a_manual_move_starts_the_cooldown, "cooldown after a move"),
     (PlantedBug::LoadForgottenAtLeaderChange, four_leaders_move, "is estimated as"),
@@ -73,6 +74,22 @@ fn a_burst_moves_nothing() -> Result<Run> {
             (partition.read, partition.has_varied) = (read * MEGABYTE, true);
         }
         run.advance(minutes)?;
+    }
+    finish(run, Rule::Leaders, 0, "Complete")
+}
+
+/// Broker 0 leads all partitions, and each gets 100 small requests a second. With one partition, its load is above a floor of
+/// 5 MB/s, but its distance from the mean is not.
+fn a_small_load_is_left_alone() -> Result<Run> {
+    let mut run = with_leaders([0; 3]);
+    for (added, min_load) in [(1, Some(5.0 * MEGABYTE)), (8, None)] {
+        run.cluster.min_load = min_load;
+        for _ in 0..added {
+            let partition = run.cluster.add("orders", &[0, 1, 2]);
+            (partition.written, partition.read) = (1.65 * MEGABYTE, 1.65 * MEGABYTE);
+        }
+        run.advance(4 * HOUR)?;
+        run.check_verdict("Complete")?;
     }
     finish(run, Rule::Leaders, 0, "Complete")
 }

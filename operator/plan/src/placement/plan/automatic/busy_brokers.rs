@@ -12,14 +12,12 @@ use crate::placement::load::{DAILY, HOURLY, Load, SHORT, exceeds};
 use crate::placement::plan::search::{MIN_GAIN_PERCENT, Purpose, Search, busiest_first, load_reason};
 use crate::placement::plan::step::MAX_REORDERED;
 use crate::placement::plan::{Broker, Transfer};
-use crate::placement::policy::{BUSY_PERCENT, HIGH_PERCENT, UNEVEN_PERCENT};
+use crate::placement::policy::{BUSY_PERCENT, HIGH_PERCENT, UNEVEN_PERCENT, is_significant};
 use crate::placement::{Layout, LayoutPartition, Rule, Verdict};
 use crate::planted::PlantedBug;
 
 /// The uptime before which the daily average says too little to justify a copy.
 const COPY_UPTIME: Duration = Duration::from_hours(6);
-/// Copies need this multiple of the floor.
-const COPY_FLOOR_FACTOR: i128 = 10;
 /// Copies begin only if they gain this percentage of the mean. That is more than they need to continue, so that a slow
 /// drift of the traffic does not start them again and again.
 const COPY_START_GAIN_PERCENT: i128 = 5;
@@ -130,11 +128,11 @@ impl Balancer<'_> {
             if !self.planner.brokers[broker].is_staying {
                 continue;
             }
-            let load = self.planner.brokers[broker].load[HOURLY];
+            let (load, mean) = (self.planner.brokers[broker].load[HOURLY], self.planner.mean[HOURLY]);
             let is_still_uneven = self.policy.was_uneven
                 && (self.policy.moves_leaders || self.policy.moves_replicas)
-                && load > self.floor(Rule::Leaders)
-                && exceeds(load, UNEVEN_PERCENT, self.planner.mean[HOURLY]);
+                && exceeds(load, UNEVEN_PERCENT, mean)
+                && is_significant(load, mean, UNEVEN_PERCENT, self.measurement);
             let is_source = |rule| self.is_triggered(rule, broker) || self.is_unfinished(rule, broker);
             if is_still_uneven || is_source(Rule::Leaders) || is_source(Rule::Replicas) {
                 let verdict = self.explain_load(broker);
@@ -156,8 +154,7 @@ impl Balancer<'_> {
         let is_near_peak = peak > self.planner.mean[HOURLY] && !exceeds(load, BUSY_PERCENT, peak);
         let would_copy_help =
             !is_near_peak && !self.propose_without_waiting(Rule::Replicas, Purpose::Probe, broker).is_empty();
-        let is_above_floor = load > self.floor(Rule::Replicas);
-        if would_copy_help && is_above_floor && self.policy.moves_replicas {
+        if would_copy_help && self.policy.moves_replicas {
             if !self.has_uptime(COPY_UPTIME) {
                 return measuring(&problem);
             }
@@ -192,13 +189,8 @@ impl Balancer<'_> {
                  that would help; find its busiest partitions with `odradek top`, and check their topics"
             ));
         }
-        let setting = match (self.policy.moves_replicas, is_above_floor) {
-            (true, _) => "lower balance.min.load",
-            (false, true) => "set spec.rebalance.onLoad to Replicas",
-            (false, false) => "set spec.rebalance.onLoad to Replicas and lower balance.min.load",
-        };
         Verdict::NeedsReplicaMoves(format!(
-            "{problem}, and only copies would help; run `odradek rebalance`, or {setting}"
+            "{problem}, and only copies would help; run `odradek rebalance`, or set spec.rebalance.onLoad to Replicas"
         ))
     }
 
@@ -224,15 +216,16 @@ impl Balancer<'_> {
         if self.planner.planted.has(PlantedBug::NoThreshold) { 100 } else { percent }
     }
 
-    fn floor(&self, rule: Rule) -> i128 {
-        i128::from(self.measurement.min_load) * if rule == Rule::Replicas { COPY_FLOOR_FACTOR } else { 1 }
+    /// Whether the broker is above this threshold, and by a load that matters, in all averages of the search.
+    fn is_busy(&self, search: Search, broker: Broker, percent: i128) -> bool {
+        let (load, mean) = (self.planner.brokers[broker].load, self.planner.mean);
+        search.is_above(&self.planner, broker, percent)
+            && search.windows.iter().all(|at| is_significant(load[*at], mean[*at], percent, self.measurement))
     }
 
     fn is_triggered(&self, rule: Rule, broker: Broker) -> bool {
-        let search = self.search(rule);
         self.policy.allows(rule, self.id(broker))
-            && search.is_above(&self.planner, broker, self.threshold(BUSY_PERCENT))
-            && search.windows.iter().all(|window| self.planner.brokers[broker].load[*window] > self.floor(rule))
+            && self.is_busy(self.search(rule), broker, self.threshold(BUSY_PERCENT))
     }
 
     /// The brokers that have to give up load, the busiest first. Those at their goal are no longer unfinished.
@@ -240,7 +233,7 @@ impl Balancer<'_> {
         let search = self.search(rule);
         let mut sources = Vec::new();
         for broker in busiest_first(&self.planner) {
-            if !search.is_above(&self.planner, broker, search.goal_percent) {
+            if !self.is_busy(search, broker, search.goal_percent) {
                 self.set_unfinished(rule, broker, search.copies && self.awaits_copy(rule, broker));
             } else if self.is_triggered(rule, broker) || self.is_unfinished(rule, broker) {
                 sources.push(broker);
