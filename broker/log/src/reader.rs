@@ -315,6 +315,12 @@ impl LogReader {
         self.shared.segments().iter().map(|segment| segment.size()).sum()
     }
 
+    /// Size of the segments whose last append was at this time or later. Does no I/O.
+    pub fn size_bytes_since(&self, time_ms: Timestamp) -> u64 {
+        let segments = self.shared.segments();
+        segments.iter().filter(|segment| segment.last_append_ms() >= time_ms).map(|segment| segment.size()).sum()
+    }
+
     /// Whether a read from `from` is likely served from the page cache, because it starts within the last
     /// [`HOT_BYTES`] of the active segment, whose file is open. Does no I/O.
     pub fn is_hot(&self, from: Offset) -> bool {

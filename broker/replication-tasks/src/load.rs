@@ -6,6 +6,7 @@
 //! meter about leaderships and moves. Time is a parameter, and this module does no I/O.
 mod assignments;
 mod meter;
+pub(crate) mod retention;
 mod windows;
 
 use std::collections::BTreeMap;
@@ -15,7 +16,7 @@ use std::time::Duration;
 use odradek_metadata::{HeartbeatLoad, Image};
 use odradek_model::{BrokerId, MonotonicTime, Offset, TopicId, TopicIdPartition};
 use odradek_replication::MetadataDelta;
-use odradek_wire::messages::{CausedLoad, LoadAverages, MovedPartition, PartitionLoadReport};
+use odradek_wire::messages::{CausedLoad, LoadAverages, LoadReport, MovedPartition, PartitionLoadReport};
 use parking_lot::{Mutex, RwLock};
 
 use self::assignments::{MoveKind, caused_loads, misplaced_leaders, move_between};
@@ -135,6 +136,10 @@ impl LoadMeter {
         Duration::from_millis(self.windows.tick_ms() as u64)
     }
 
+    pub(crate) fn forecast_period_ms(&self) -> i64 {
+        self.windows.scaled_ms(LoadReport::FORECAST_PERIOD)
+    }
+
     /// The result of the last tick, or `None` before [`Self::start`].
     pub fn snapshot(&self) -> Option<Arc<LoadSnapshot>> {
         self.snapshot.read().clone()
@@ -244,6 +249,11 @@ impl LoadMeter {
     /// The averages of all measured partitions as of the last tick. It visits each partition that this broker leads.
     pub fn partitions(&self) -> BTreeMap<TopicIdPartition, PartitionLoadReport> {
         self.meter.lock().reports()
+    }
+
+    /// The bytes a second that the logs of the measured partitions receive.
+    pub(crate) fn append_rates(&self) -> BTreeMap<TopicIdPartition, u64> {
+        self.meter.lock().append_rates()
     }
 
     /// The present and former replicas of this broker whose assignment has changed within the last day.

@@ -30,6 +30,8 @@ pub enum PlantedBug {
     SpreadIgnoresLoad,
     /// The growth of a replica still counts for the volume that the replica leaves.
     GrowthStaysBehind,
+    /// The forecast of a volume extends the growth of a partition beyond its retention.
+    RetentionIgnored,
     /// Pinned partitions move like all others.
     PinIgnored,
     /// Replicas are copied although leader moves would suffice after their cooldown.

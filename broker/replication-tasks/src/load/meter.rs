@@ -46,10 +46,12 @@ pub(super) struct Meter {
 
 #[derive(Debug)]
 struct PartitionSums {
-    /// The time up to which the next four fields have decayed.
+    /// The time up to which the next five fields have decayed.
     decayed_at: MonotonicTime,
     written: ByWindow,
     read: ByWindow,
+    /// The written bytes without the surcharge.
+    appended: ByWindow,
     hourly_growth: f64,
     /// The weight of the leaderships before the latest one.
     earlier_weight: ByWindow,
@@ -68,6 +70,7 @@ impl PartitionSums {
             decayed_at: led_since,
             written: ByWindow::default(),
             read: ByWindow::default(),
+            appended: ByWindow::default(),
             hourly_growth: 0.0,
             earlier_weight: ByWindow::default(),
             led_since,
@@ -80,7 +83,7 @@ impl PartitionSums {
 
     fn decay_until(&mut self, windows: Windows, time: MonotonicTime) {
         let left = windows.decay(time.millis_since(self.decayed_at));
-        (self.written, self.read) = (self.written * left, self.read * left);
+        (self.written, self.read, self.appended) = (self.written * left, self.read * left, self.appended * left);
         self.hourly_growth *= left.hour;
         self.earlier_weight = self.earlier_weight * left;
         self.decayed_at = self.decayed_at.max(time);
@@ -109,6 +112,7 @@ impl PartitionSums {
         // A follower's log also changes by replication and truncation.
         let sizes = self.size_bytes.zip(sample.size_bytes).filter(|_| self.led_until.is_none());
         let written = traffic.writes.bytes as f64;
+        self.appended = self.appended + per_byte.times(written);
         let freed = sizes.map_or(0.0, |(before, after)| before as f64 + written - after as f64);
         // Retention may have freed these bytes at any time since the last visit, which can be a day ago.
         let grown = written * per_byte.hour - freed * windows.per_byte(now.millis_since(self.last_traffic), 0).hour;
@@ -119,12 +123,17 @@ impl PartitionSums {
         }
     }
 
-    fn report(&self, windows: Windows, partition: i32, now: MonotonicTime) -> PartitionLoadReport {
+    /// The part of the sums that is left at `now`, and the weight of all leaderships until then.
+    fn decay_and_weight(&self, windows: Windows, now: MonotonicTime) -> (ByWindow, ByWindow) {
         let (left, end) = (windows.decay(now.millis_since(self.decayed_at)), self.last_led(now));
         let weight_of = |length_ms| windows.weight(length_ms, now.millis_since(end));
         let weight = self.earlier_weight * left + weight_of(end.millis_since(self.led_since));
         // One batch in the first millisecond of a leadership does not stand for a thousand batches a second.
-        let weight = weight.combine(weight_of(windows.tick_ms()), |led, tick| led.max(tick).min(1.0));
+        (left, weight.combine(weight_of(windows.tick_ms()), |led, tick| led.max(tick).min(1.0)))
+    }
+
+    fn report(&self, windows: Windows, partition: i32, now: MonotonicTime) -> PartitionLoadReport {
+        let (left, weight) = self.decay_and_weight(windows, now);
         let has_share_fetch = self.last_share_fetch.is_some_and(|then| windows.is_within(LOCK_RETENTION, then, now));
         PartitionLoadReport {
             partition,
@@ -132,8 +141,8 @@ impl PartitionSums {
             written: (self.written * left).per(weight),
             read: (self.read * left).per(weight),
             growth: mean(self.hourly_growth * left.hour, weight.hour).round() as i64,
-            rack_reads: 0,
             has_locks: has_share_fetch,
+            ..PartitionLoadReport::default()
         }
     }
 }
@@ -240,6 +249,16 @@ impl Meter {
             reports.entry(key).or_insert(never_led).rack_reads = sum.per(uptime).hour;
         }
         reports
+    }
+
+    /// The higher one of each partition's short and hourly average, since the hourly one lags behind traffic that has risen.
+    pub(super) fn append_rates(&self) -> BTreeMap<TopicIdPartition, u64> {
+        let rate = |sums: &PartitionSums| {
+            let (left, weight) = sums.decay_and_weight(self.windows, self.last_tick);
+            let rates = (sums.appended * left).per(weight);
+            rates.short.max(rates.hour).unsigned_abs()
+        };
+        self.partitions.iter().map(|(key, sums)| (*key, rate(sums))).collect()
     }
 
     fn decayed_rack_reads(&self) -> impl Iterator<Item = (TopicIdPartition, ByWindow)> {

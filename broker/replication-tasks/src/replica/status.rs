@@ -194,6 +194,11 @@ impl Replica {
         }
     }
 
+    /// See [`odradek_log::LogReader::size_bytes_since`].
+    pub(crate) fn size_bytes_since(&self, time_ms: Timestamp) -> u64 {
+        self.reader.size_bytes_since(time_ms)
+    }
+
     /// See [`odradek_log::LogReader::count_unread`]. Blocks, but does not take the partition's lock.
     ///
     /// # Errors

@@ -1,12 +1,15 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The periodic task that passes the replicas' counters to the load meter.
+//! The periodic task that passes the replicas' counters to the load meter, and the report of each partition.
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use odradek_model::TopicIdPartition;
 use odradek_platform::threads::run_periodically;
+use odradek_wire::messages::PartitionLoadReport;
 use tokio_util::sync::CancellationToken;
 
 use super::Replicas;
-use crate::load::ReplicaSample;
+use crate::load::{ReplicaSample, retention};
 
 impl Replicas {
     /// Runs the ticks of the load meter until `stopping`. The meter must have been started.
@@ -27,5 +30,23 @@ impl Replicas {
         };
         let samples = self.load.active_replicas.take().into_iter().filter_map(sample).collect();
         self.load.tick(samples, &image, || self.volume_usage(), now);
+    }
+
+    /// The averages of all measured partitions. Those that this broker leads also get the growth that their retention allows.
+    pub fn partition_loads(&self) -> BTreeMap<TopicIdPartition, PartitionLoadReport> {
+        let (mut reports, rates) = (self.load.partitions(), self.load.append_rates());
+        let (now_ms, period_ms) = (self.clock.now_ms(), self.load.forecast_period_ms());
+        let max_growth = |key: &TopicIdPartition| {
+            let replica = self.replica(*key)?;
+            let status = Some(replica.status()).filter(|status| status.is_leader)?;
+            let size_within = |age_ms| replica.size_bytes_since(now_ms.saturating_sub(age_ms));
+            let rate = rates.get(key).copied().unwrap_or(0);
+            let max_size = retention::max_size(&replica.settings(), rate, period_ms, size_within)?;
+            i64::try_from(max_size.saturating_sub(status.size_bytes)).ok()
+        };
+        for (key, report) in &mut reports {
+            report.max_growth_bytes = max_growth(key).unwrap_or(-1);
+        }
+        reports
     }
 }

@@ -117,6 +117,27 @@ async fn reads_in_a_rack_stay_with_their_broker_and_empty_reads_do_not_count() {
     cluster.stop().await;
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn a_leader_reports_the_growth_that_retention_allows() {
+    let cluster = cluster(&[0]);
+    let leader = cluster.broker(0);
+    let topics =
+        [("sized", "-1", "5000000"), ("hour", "3600000", "-1"), ("week", "604800000", "-1"), ("all", "-1", "-1")];
+    for (id, (name, age, size)) in (100..).zip(topics) {
+        let settings = [("retention.ms", age), ("retention.bytes", size), ("segment.bytes", "1048576")];
+        cluster.create(name, TopicId(Uuid::from_u128(id)), &[0], &settings);
+        write(&leader, name, &"x".repeat(1000)).await;
+    }
+    let all = measure(&leader, LoadReport::ALL).await;
+    let [sized, hour, week, unlimited] = topics.map(|(name, ..)| topic(&all, name).partitions[0].max_growth_bytes);
+    let size = leader.replicas.topic("sized").unwrap().partition(0).unwrap().status().size_bytes as i64;
+    assert_eq!((sized, unlimited), (5_000_000 + 1_048_576 - size, -1));
+    // The topics have the same rate. The log that keeps a week loses nothing within the six hours of the forecast.
+    assert_eq!(week, 6 * (hour - 1_048_576 + size));
+    assert!(week > 0);
+    cluster.stop().await;
+}
+
 async fn counts_a_copy(cluster: Cluster) -> bool {
     assert_eq!(cluster.produce(0, "record", -1).await, 0);
     tick(&cluster.broker(0));

@@ -4,6 +4,8 @@
 //! *Traffic* is what clients send and receive. *Load* is the cost of that traffic in bytes per second: it includes
 //! replication, and a surcharge for each write or read. Rates and times are real, whatever the time divisor is.
 
+use std::time::Duration;
+
 use odradek_wire_derive::Wire;
 
 use crate::text::Text;
@@ -50,6 +52,8 @@ impl LoadReport {
     pub const MAX_BUSIEST: usize = 1000;
     /// The weight of a broker that has led a partition for the whole time that an average covers.
     pub const FULL_WEIGHT: i64 = 1_000_000_000;
+    /// How far the forecast of a volume's use looks ahead, before the time divisor shortens it.
+    pub const FORECAST_PERIOD: Duration = Duration::from_hours(6);
 }
 
 /// The exponential averages of one figure over three windows.
@@ -132,6 +136,10 @@ pub struct PartitionLoadReport {
     pub read: LoadAverages,
     /// The hourly average of the log's growth, in bytes per second. It is negative if the log shrinks.
     pub growth: i64,
+    /// The bytes that retention lets the log gain within [`LoadReport::FORECAST_PERIOD`]. It is -1 if the log has no
+    /// retention, or if the reporting broker does not lead the partition.
+    #[wire(default = -1)]
+    pub max_growth_bytes: i64,
     /// This partition's part of [`LoadReport::rack_reads`], as an hourly average.
     pub rack_reads: i64,
     /// Whether a share group may hold locks on records, which a change of the leader would end.

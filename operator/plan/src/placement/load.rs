@@ -7,6 +7,8 @@
 use std::collections::{BTreeMap, HashMap};
 use std::time::Duration;
 
+use odradek_wire::messages::LoadReport;
+
 use super::{Layout, Move, Space};
 
 /// Averages of a rate in bytes per second.
@@ -41,6 +43,8 @@ pub struct PartitionLoad {
     pub read: Rates,
     /// The change of a replica's size in bytes per second, averaged over an hour.
     pub growth: i64,
+    /// The bytes that retention lets a replica gain until the end of the forecast; `None` if there is no limit.
+    pub max_growth_bytes: Option<u64>,
     /// The highest hourly rate at which one replica serves the consumers of its own rack.
     pub rack_reads: u64,
     /// Whether a share group holds locks on records. A change of the leader would deliver these records again.
@@ -52,6 +56,15 @@ pub struct PartitionLoad {
 }
 
 impl PartitionLoad {
+    /// The bytes by which a replica grows until the end of the forecast.
+    ///
+    /// A log with retention does not count as shrinking. It grows steadily and loses whole segments, so with a limit on only the
+    /// gains, such logs would hide the growth of the others.
+    pub(super) fn forecast_growth(&self, measurement: Measurement) -> i128 {
+        let growth = measurement.forecast_growth(self.growth.into());
+        self.max_growth_bytes.map_or(growth, |limit| growth.clamp(0, limit.into()))
+    }
+
     /// The load that the leader has in addition to a follower's: it sends the records to followers and consumers.
     pub(super) fn leadership_cost(&self, replicas: usize) -> Load {
         let (written, read) = (self.written.as_load(), self.read.as_load());
@@ -82,9 +95,6 @@ pub struct Measurement {
     pub uptime_ms: u64,
 }
 
-/// How far the forecast of a volume's use looks ahead.
-const FORECAST_PERIOD: Duration = Duration::from_hours(6);
-
 impl Measurement {
     /// Divides a duration by the divisor. A divisor of 0 counts as 1.
     pub fn scaled(self, duration: Duration) -> Duration {
@@ -98,7 +108,7 @@ impl Measurement {
 
     /// The bytes by which a volume grows at this rate until the end of the forecast.
     pub(super) fn forecast_growth(self, rate: i128) -> i128 {
-        if rate == 0 { 0 } else { self.bytes_within(FORECAST_PERIOD, rate) }
+        if rate == 0 { 0 } else { self.bytes_within(LoadReport::FORECAST_PERIOD, rate) }
     }
 }
 

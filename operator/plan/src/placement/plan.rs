@@ -237,8 +237,7 @@ impl<'a> Planner<'a> {
         let replicas = layout.partitions.iter().map(|partition| partition.replicas.iter().map(position).collect());
         let zone = |partition: &LayoutPartition| racks.binary_search(&Some(partition.leader_rack.as_deref()?)).ok();
         let measurement = layout.measurement.unwrap_or_default();
-        let growth =
-            layout.partitions.iter().map(|partition| measurement.forecast_growth(partition.load.growth.into()));
+        let growth = layout.partitions.iter().map(|partition| partition.load.forecast_growth(measurement));
         let mut planner = Self {
             layout,
             brokers: brokers.collect(),

@@ -29,7 +29,7 @@ pub(super) fn is_significant(load: i128, mean: i128, percent: i128, measurement:
     surplus * (BUSY_PERCENT - 100) > i128::from(measurement.min_load) * (percent - 100)
 }
 
-/// Whether a volume needs relief. Below half of its capacity, retention may still end the growth of new topics.
+/// Whether a volume needs relief. Below half of its capacity, the growth may be an import that ends in time.
 pub(super) fn is_filling(used: i128, growth: i128, capacity: i128) -> bool {
     capacity > 0 && 2 * used >= capacity && exceeds(used + growth.max(0), FULL_PERCENT, capacity)
 }

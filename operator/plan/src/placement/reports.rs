@@ -95,6 +95,7 @@ pub fn totals(brokers: &BTreeSet<i32>, reports: &Reports, policy: &Policy) -> Re
     let highest = sums.values().map(|sums| sums.load).max().unwrap_or(0);
     let threshold = if Planted::default().has(PlantedBug::NoThreshold) { 100 } else { UNEVEN_PERCENT };
     let is_uneven = exceeds(highest, threshold, mean) && is_significant(highest, mean, threshold, measurement);
+    // The totals do not consider retention. If it keeps the volume from filling, the step finds that nothing has to move.
     let needs_relief = |(id, sums): (&i32, &BrokerSums)| {
         let growth = measurement.forecast_growth(growth.get(id).copied().unwrap_or(0));
         policy.allows(Rule::Volume, *id) && is_filling(sums.used, growth, sums.capacity)
@@ -224,6 +225,10 @@ impl PartitionSums {
         }
         self.growth += entry.growth as f64 * weight[HOURLY];
         self.unweighted.rack_reads = self.unweighted.rack_reads.max(entry.rack_reads as u64);
+        if !planted.has(PlantedBug::RetentionIgnored) {
+            let limit = u64::try_from(entry.max_growth_bytes).ok();
+            self.unweighted.max_growth_bytes = self.unweighted.max_growth_bytes.max(limit);
+        }
         self.unweighted.has_locks |= entry.has_locks;
     }
 
@@ -297,6 +302,7 @@ fn is_valid_topic(topic: &TopicLoadReport) -> bool {
             && are_within(entry.read, MAX_RATE)
             && is_rate(entry.rack_reads)
             && is_rate(entry.growth.saturating_abs())
+            && entry.max_growth_bytes >= -1
     };
     topic.leader_rack.len() <= MAX_RACK_BYTES
         && topic.partitions.iter().all(is_valid_entry)

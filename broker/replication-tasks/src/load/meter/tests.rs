@@ -106,6 +106,15 @@ fn growth_is_the_change_of_the_size_within_a_leadership() {
 }
 
 #[test]
+fn the_append_rate_has_no_surcharge_and_follows_a_rise_within_minutes() {
+    let (mut meter, mut sample) = (leader(1), writes(HOUR_MS / 2));
+    sample.traffic.writes.count = 1_000_000;
+    meter.tick(&[], MonotonicTime(24 * HOUR_MS));
+    meter.tick(&[sample], MonotonicTime(24 * HOUR_MS + HOUR_MS / 2));
+    assert_eq!(meter.append_rates()[&KEY] / 10_000, 99);
+}
+
+#[test]
 fn an_idle_partition_loses_its_locks_then_leaves_the_totals_and_is_then_forgotten() {
     let (mut meter, mut sample) = (leader(1), writes(5_000));
     sample.traffic.has_share_fetch = true;

@@ -96,7 +96,7 @@ fn all_topics(broker: &Broker, image: &Image, access: &Access, now: MonotonicTim
     let mut topics: BTreeMap<TopicId, TopicLoadReport> =
         with_settings.map(|topic| (topic.id, TopicLoadReport::default())).collect();
     let (meter, held) = (&broker.replicas.load, partitions_with_held_jobs(&broker.queues));
-    for (key, mut partition) in meter.partitions() {
+    for (key, mut partition) in broker.replicas.partition_loads() {
         // The meter knows only of recent share fetches, but a job can run for hours.
         partition.has_locks |= held.contains(&key);
         topics.entry(key.topic).or_default().partitions.push(partition);

@@ -39,6 +39,15 @@ fn growth_moves_with_its_partition() {
 }
 
 #[test]
+fn a_log_at_its_retention_does_not_hide_the_growth_of_another() {
+    let (mut layout, rate) = (filled(&[55, 1], 0), (30 * GIB / (6 * 3600)) as i64);
+    layout.partitions[0].load =
+        PartitionLoad { growth: -rate, max_growth_bytes: Some(GIB), ..PartitionLoad::default() };
+    layout.partitions[1].load.growth = rate;
+    assert_eq!(moved(&layout, &everything()), [1]);
+}
+
+#[test]
 fn the_verdict_says_why_a_volume_gets_no_relief() {
     assert_eq!(reason_after(filled(&[17; 5], 58), |_| ()), "NoSpace");
     assert_eq!(reason_after(filled(&[17; 5], 0), |state| state.load.copied_ms_ago = Some(HOUR_MS - 1)), "Waiting");

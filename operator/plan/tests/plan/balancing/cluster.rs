@@ -81,6 +81,8 @@ pub(super) struct Partition {
     pub(super) written: f64,
     pub(super) read: f64,
     pub(super) growth: f64,
+    /// The size at which the growth ends.
+    pub(super) retention_bytes: Option<f64>,
     /// The share by which this minute's traffic differs from `written` and `read`.
     pub(super) noise: f64,
     /// Whether the traffic has ever been different.
@@ -94,6 +96,11 @@ pub(super) struct Partition {
 impl Partition {
     pub(super) fn name(&self) -> String {
         format!("{}-{}", self.topic, self.index)
+    }
+
+    /// The bytes that retention lets the partition gain.
+    pub(super) fn max_growth(&self) -> Option<f64> {
+        self.retention_bytes.map(|limit| (limit - self.bytes).max(0.0))
     }
 
     pub(super) fn is_moving(&self) -> bool {
@@ -240,6 +247,7 @@ impl Cluster {
         self.now += 1;
         let kept = WINDOWS.map(|window| (-1.0 / f64::from(window)).exp());
         for partition in &mut self.partitions {
+            partition.growth = partition.growth.min(partition.max_growth().unwrap_or(f64::INFINITY) / 60.0);
             partition.bytes += 60.0 * partition.growth;
             partition.copy(&self.brokers, self.now);
             // The controller's own elections fall between two rounds.

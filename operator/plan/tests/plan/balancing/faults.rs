@@ -20,7 +20,7 @@ const NEW_TOPIC_PREFIX: &str = "new";
 
 type Fault = fn(&mut History) -> Result<()>;
 
-const FAULTS: [(&str, Fault); 19] = [
+const FAULTS: [(&str, Fault); 20] = [
     ("restart", History::restart),
     ("scale-out", History::scale_out),
     ("scale-in", History::scale_in),
@@ -40,6 +40,7 @@ const FAULTS: [(&str, Fault); 19] = [
     ("late report", |history| history.damage_reports(&[|reports| first(reports).age_ms = 61_000])),
     ("absurd report", |history| history.damage_reports(&ABSURDITIES)),
     ("full volume", History::fill_volume),
+    ("growth up to the retention", History::grow_up_to_retention),
     ("hostile tenant", History::heat_coolest_broker),
     ("default floor", History::use_default_floor),
 ];
@@ -241,6 +242,23 @@ impl History {
         let id = self.staying_broker();
         self.run.cluster.brokers[id].capacity = self.run.cluster.used()[id] / 0.85;
         self.run.advance(HOUR)?;
+        self.run.cluster.brokers[id].capacity = self.capacity;
+        Ok(())
+    }
+
+    /// Shrinks a volume for two hours, so that it is 60 % full. One partition adds 10 % an hour, until its retention stops it.
+    fn grow_up_to_retention(&mut self) -> Result<()> {
+        self.run.finish_scaling()?;
+        let id = self.staying_broker();
+        let cluster = &mut self.run.cluster;
+        let capacity = cluster.used()[id] / 0.6;
+        cluster.brokers[id].capacity = capacity;
+        let can_grow = |partition: &&mut Partition| partition.uploaded == 0.0 && partition.replicas.contains(&id);
+        if let Some(partition) = cluster.partitions.iter_mut().find(can_grow) {
+            partition.growth = 0.1 * capacity / 3600.0;
+            partition.retention_bytes = Some(partition.bytes + 0.3 * fraction(&mut self.random) * capacity);
+        }
+        self.run.advance(2 * HOUR)?;
         self.run.cluster.brokers[id].capacity = self.capacity;
         Ok(())
     }

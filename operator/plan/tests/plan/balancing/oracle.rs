@@ -78,6 +78,7 @@ impl<'a> Planned<'a> {
             costs(replicas, written, read).for_each(|(id, cost)| self.loads[id][window] += sign * cost);
         }
         let growth = average(partition, HOURLY, |meter| meter.growth).round();
+        let growth = growth.min(partition.max_growth().unwrap_or(f64::INFINITY) / FORECAST_SECONDS);
         for id in replicas {
             self.bytes[*id] += sign * partition.bytes;
             self.uploaded[*id] += sign * partition.uploaded;

@@ -59,6 +59,7 @@ fn entry(partition: &Partition, meter: &Meter) -> PartitionLoadReport {
         written: averages(|window| meter.written[window] / meter.weight[window]),
         read: averages(|window| meter.read[window] / meter.weight[window]),
         growth: round(meter.growth / meter.weight[HOURLY]),
+        max_growth_bytes: partition.max_growth().filter(|_| meter.broker == partition.leader).map_or(-1, round),
         has_locks: partition.has_locks && meter.broker == partition.leader,
         ..PartitionLoadReport::default()
     }

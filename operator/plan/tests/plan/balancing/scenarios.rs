@@ -25,6 +25,7 @@ pub(super) const SCENARIOS: &[(PlantedBug, Scenario, &str)] = &[
     (PlantedBug::DailyBoundIgnored, moves_stop_at_the_daily_bound, "exceed the daily bound"),
     (PlantedBug::SpreadIgnoresLoad, a_rebalance_keeps_an_even_load, "makes the load less even"),
     (PlantedBug::GrowthStaysBehind, growth_leaves_with_its_replica, "the volume is already at its goal"),
+    (PlantedBug::RetentionIgnored, retention_keeps_a_volume_from_filling, "has not reached the trigger"),
     (PlantedBug::PinIgnored, pinned_leaders_stay, "the partition is pinned"),
     (PlantedBug::CopiedBeforeLeaders, no_copy_replaces_a_leader_move, "leader moves would suffice"),
     (PlantedBug::CopiedOutsideWindow, copies_for_load_wait_for_a_window, "no maintenance window is open"),
@@ -205,6 +206,25 @@ fn growth_leaves_with_its_replica() -> Result<Run> {
     run.policy.growable.clear();
     run.advance(3 * ROUND)?;
     finish(run, Rule::Volume, 5, "Complete")
+}
+
+/// Two partitions fill 20 % of the volume in an hour. Their retention stops them at 58 % together, and later at 90 %.
+fn retention_keeps_a_volume_from_filling() -> Result<Run> {
+    let mut cluster = Cluster::new(2, 1);
+    cluster.brokers[0].capacity = 1000.0 * MEGABYTE;
+    for _ in 0..2 {
+        cluster.add("logs", &[0]).bytes = 0.0;
+    }
+    let mut run = Run::new(cluster);
+    (run.policy.moves_leaders, run.policy.moves_replicas) = (false, false);
+    for (limit, minutes, moves) in [(290.0, 4 * HOUR, 0), (450.0, HOUR, 1)] {
+        for partition in &mut run.cluster.partitions {
+            (partition.growth, partition.retention_bytes) = (100.0 * MEGABYTE / 3600.0, Some(limit * MEGABYTE));
+        }
+        run.advance(minutes)?;
+        run = finish(run, Rule::Volume, moves, "Complete")?;
+    }
+    Ok(run)
 }
 
 fn pinned_leaders_stay() -> Result<Run> {
