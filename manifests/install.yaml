@@ -2816,6 +2816,11 @@ spec:
                         maxItems: 25
                         type: array
                         x-kubernetes-list-type: atomic
+                      uneven:
+                        description: >-
+                          Whether balancing has found an imbalance that it cannot correct. It stays set
+                          while balancing waits.
+                        type: boolean
                       unfinished:
                         description: The rules that are still relieving a broker, such as Volume/2.
                         items:

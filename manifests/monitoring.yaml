@@ -509,8 +509,9 @@ spec:
       annotations:
         summary: "A volume of Cluster {{ $labels.name }} fills, and no other broker can take its replicas."
         runbook_url: docs/guides/alerts.md#odradekvolumecannotberelieved
+    # The series is absent during a rollout. Its last value counts for an hour, so that the three hours do not begin again.
     - alert: OdradekLoadUneven
-      expr: max by (namespace, name) (odradek_operator_load_imbalance) > 1.5
+      expr: last_over_time((max by (namespace, name) (odradek_operator_load_imbalance))[1h:1m]) > 1.5
       for: 3h
       labels:
         severity: warning

@@ -592,6 +592,9 @@ pub struct AutomaticRebalance {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 2048))]
     pub message: Option<String>,
+    /// Whether balancing has found an imbalance that it cannot correct. It stays set while balancing waits.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub uneven: bool,
     /// The approximate load of each broker. Absent while there is little traffic.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 200), extend("x-kubernetes-list-type" = "atomic"))]

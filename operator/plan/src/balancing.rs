@@ -160,7 +160,7 @@ fn policy(input: &RoundInput<'_>) -> Policy {
         growable: input.growable.clone(),
         awaited_window: input.awaited_window.clone(),
         unfinished: status::unfinished(input.previous),
-        was_uneven: status::was_uneven(input.previous),
+        was_uneven: input.previous.uneven,
         ..Policy::default()
     }
 }

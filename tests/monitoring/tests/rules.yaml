@@ -1002,10 +1002,11 @@ tests:
         summary: A volume of Cluster bad fills, and no other broker can take its replicas.
         runbook_url: docs/guides/alerts.md#odradekvolumecannotberelieved
 
-- name: the load stays uneven, or is balanced within two hours
+- name: the load stays uneven across a rollout, or is balanced within two hours, or becomes unknown
   interval: 1m
   input_series:
-  - {series: 'odradek_operator_load_imbalance{name="bad"}', values: 1.6x180}
+  - {series: 'odradek_operator_load_imbalance{name="bad"}', values: 1.6x89 stale _x29 1.6x60}
+  - {series: 'odradek_operator_load_imbalance{name="paused"}', values: 1.6x89 stale}
   - {series: 'odradek_operator_load_imbalance{name="good"}', values: 2x119 1.1x60}
   alert_rule_test:
   - {alertname: OdradekLoadUneven, eval_time: 179m, exp_alerts: []}

@@ -13,8 +13,6 @@ use crate::placement::{MoveReason, Rule, Step, Totals, Verdict};
 
 /// The reason of [`Verdict::Moving`].
 const MOVING: &str = "Moving";
-/// The reasons which say that the load stays uneven.
-const UNEVEN: [&str; 4] = ["HotPartition", "NeedsReplicaMoves", "LimitReached", "Constrained"];
 
 /// All rules of automatic balancing.
 pub const RULES: [Rule; 4] = [Rule::Volume, Rule::Zone, Rule::Leaders, Rule::Replicas];
@@ -41,19 +39,16 @@ pub fn condition_status(reason: &str) -> Option<ConditionStatus> {
     match reason {
         "Complete" => Some(ConditionStatus::True),
         "Measuring" | "Waiting" => Some(ConditionStatus::Unknown),
-        MOVING | "NoSpace" => Some(ConditionStatus::False),
-        _ => UNEVEN.contains(&reason).then_some(ConditionStatus::False),
+        MOVING | "NoSpace" | "HotPartition" | "NeedsReplicaMoves" | "LimitReached" | "Constrained" => {
+            Some(ConditionStatus::False)
+        }
+        _ => None,
     }
 }
 
 /// Whether a person should look at a verdict with this reason.
 pub fn needs_attention(reason: &str) -> bool {
     matches!(reason, "NoSpace" | "HotPartition" | "LimitReached")
-}
-
-/// Whether the previous round found an uneven load that it could not correct.
-pub(super) fn was_uneven(previous: &AutomaticRebalance) -> bool {
-    UNEVEN.contains(&previous.reason.as_str())
 }
 
 /// The rules and brokers that have not reached their goal. Skips entries that cannot be parsed.
@@ -77,6 +72,7 @@ pub(super) fn with_verdict(previous: &AutomaticRebalance, verdict: &Verdict) -> 
     AutomaticRebalance {
         reason: verdict.reason().into(),
         message: (!message.is_empty()).then_some(message),
+        uneven: verdict.is_uneven(previous.uneven),
         ..previous.clone()
     }
 }
@@ -208,6 +204,18 @@ mod tests {
         let resumed = between_steps(&with_verdict(&moving, &Verdict::Waiting("paused".into())));
         assert_eq!(between_steps(&resumed), resumed);
         assert!(resumed.message.unwrap().contains("next round"));
+    }
+
+    #[test]
+    fn an_uneven_load_is_remembered_during_a_wait() {
+        let mut status = AutomaticRebalance::default();
+        let verdicts =
+            [Verdict::Waiting, Verdict::HotPartition, Verdict::Waiting, Verdict::Measuring, |_| Verdict::Even];
+        let remembered = verdicts.map(|verdict| {
+            status = with_verdict(&status, &verdict(String::new()));
+            status.uneven
+        });
+        assert_eq!(remembered, [false, true, true, true, false]);
     }
 
     #[test]

@@ -78,7 +78,7 @@ pub struct Policy {
     pub spent: Spent,
     /// [`Step::unfinished`] of the last step.
     pub unfinished: BTreeSet<(Rule, i32)>,
-    /// Whether the last verdict found the cluster uneven.
+    /// [`Verdict::is_uneven`] of the last verdict.
     pub was_uneven: bool,
 }
 
@@ -131,6 +131,16 @@ impl Verdict {
             Self::NoSpace(_) => "NoSpace",
             Self::LimitReached(_) => "LimitReached",
             Self::Constrained(_) => "Constrained",
+        }
+    }
+
+    /// Whether the cluster has an imbalance that balancing cannot correct. A verdict that does not judge the load keeps the
+    /// previous answer, so that a rollout or a pause does not make an uneven cluster count as even.
+    pub fn is_uneven(&self, was_uneven: bool) -> bool {
+        match self {
+            Self::Even | Self::Moving(_) => false,
+            Self::Measuring(_) | Self::Waiting(_) | Self::NoSpace(_) => was_uneven,
+            Self::HotPartition(_) | Self::NeedsReplicaMoves(_) | Self::LimitReached(_) | Self::Constrained(_) => true,
         }
     }
 

@@ -36,6 +36,22 @@ fn the_verdict_says_why_no_leader_moves() {
 }
 
 #[test]
+fn below_the_trigger_a_cluster_stays_uneven_only_while_no_move_would_help() {
+    // Broker 0 has 1.17 times the mean load.
+    let mut layout = measured(
+        3,
+        (0..)
+            .zip([[0, 1, 2], [0, 2, 1], [1, 2, 0], [2, 0, 1]].repeat(9))
+            .map(|(index, replicas)| busy(index, &replicas, 1000)),
+    );
+    let reason =
+        |layout: &Layout, was_uneven| automatic_step(layout, &Policy { was_uneven, ..everything() }).verdict.reason();
+    assert_eq!(reason(&layout, true), "Complete");
+    layout.partitions.iter_mut().for_each(|partition| partition.is_pinned = true);
+    assert_eq!([false, true].map(|was_uneven| reason(&layout, was_uneven)), ["Complete", "Constrained"]);
+}
+
+#[test]
 fn locks_and_cordons_limit_the_moves() {
     let mut layout = skewed();
     layout.brokers[1].is_cordoned = true;

@@ -144,7 +144,7 @@ impl Run {
             self.cluster.partitions[at].elect_preferred_leader(&self.cluster.brokers);
         }
         *self.counts.entry(step.verdict.reason().into()).or_default() += 1;
-        self.policy.was_uneven = step.verdict != Verdict::Even;
+        self.policy.was_uneven = step.verdict.is_uneven(self.policy.was_uneven);
         (self.policy.unfinished, self.verdict) = (step.unfinished, step.verdict);
         Ok(())
     }
@@ -167,7 +167,7 @@ impl Run {
             return Ok(step);
         }
         // An even cluster needs no layout, but its reports and estimates are checked too.
-        if self.policy.was_uneven || self.report_fault.is_some() || self.cluster.now.is_multiple_of(HOUR) {
+        if self.verdict != Verdict::Even || self.report_fault.is_some() || self.cluster.now.is_multiple_of(HOUR) {
             self.read_layout()?;
         }
         Ok(Step::default())

@@ -134,9 +134,13 @@ impl Balancer<'_> {
                 && exceeds(load, UNEVEN_PERCENT, mean)
                 && is_significant(load, mean, UNEVEN_PERCENT, self.measurement);
             let is_source = |rule| self.is_triggered(rule, broker) || self.is_unfinished(rule, broker);
-            if is_still_uneven || is_source(Rule::Leaders) || is_source(Rule::Replicas) {
+            let may_move = is_source(Rule::Leaders) || is_source(Rule::Replicas);
+            if is_still_uneven || may_move {
                 let verdict = self.explain_load(broker);
-                self.report(verdict);
+                // Below the trigger no move follows, so such a wait would never end.
+                if may_move || !matches!(verdict, Verdict::Waiting(_)) {
+                    self.report(verdict);
+                }
             }
         }
     }
