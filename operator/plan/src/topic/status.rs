@@ -4,6 +4,7 @@
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use odradek_crds::topic::TopicReassignment;
 use odradek_crds::{Topic, TopicStatus};
+use odradek_model::MAX_TOPIC_NAME_LENGTH;
 use odradek_wire::ErrorCode;
 
 use crate::cluster::rebalance::size;
@@ -64,7 +65,8 @@ pub fn status(topic: &Topic, outcome: &TopicOutcome, now: &Time) -> TopicStatus 
     }
     let mut status = TopicStatus {
         observed_generation: generation,
-        topic_name: Some(topic.topic_name().to_owned()),
+        // `metadata.name` can be longer than a topic's name. The API server would then reject the status that reports this.
+        topic_name: Some(topic.topic_name().to_owned()).filter(|name| name.len() <= MAX_TOPIC_NAME_LENGTH),
         conditions: Vec::new(),
         ..previous.clone()
     };
