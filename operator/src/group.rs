@@ -21,6 +21,7 @@ use crate::calls::CallError;
 use crate::context::Context;
 use crate::context::grants::Counts;
 use crate::managed::{RESYNC, Reconcile, counted};
+use crate::planted::Planted;
 use crate::resource_writes;
 
 impl Reconcile for Group {
@@ -31,7 +32,12 @@ impl Reconcile for Group {
         &context.groups
     }
 
-    fn validate(&self, siblings: &[Arc<Self>], cluster: &ClusterState) -> Result<ValidatedGroup, Vec<ValidationError>> {
+    fn validate(
+        &self,
+        siblings: &[Arc<Self>],
+        cluster: &ClusterState,
+        _: Planted,
+    ) -> Result<ValidatedGroup, Vec<ValidationError>> {
         validate::validate(self, siblings, cluster)
     }
 

@@ -39,6 +39,9 @@ pub enum PlantedBug {
     BalancedDuringRollout,
     /// A changed spec restarts brokers although no maintenance window is open.
     RestartedOutsideWindow,
+    /// A setting that is too long for Kafka's protocol reaches the encoder. The histories also plant `RequestErrorShared` of
+    /// `odradek_plan`, so that other resources get its error.
+    LongSettingSent,
 }
 
 /// The planted bug that is switched on, if any.

@@ -8,6 +8,7 @@ use kube::Resource;
 use kube::runtime::events::EventType;
 use odradek_crds::{Cluster, Connect, Topic};
 use odradek_plan::cluster::reference::{ClusterState, ReferencedCluster};
+use odradek_plan::cluster::settings::MAX_VALUE_BYTES;
 use odradek_plan::failure::{PhaseFailure, ValidationError};
 use odradek_plan::kafka::{KafkaError, KafkaFuture};
 use odradek_plan::managed;
@@ -16,12 +17,14 @@ use odradek_plan::pause::Observation;
 use odradek_plan::topic::status::{self, TopicOutcome, TopicState};
 use odradek_plan::topic::validate::{self, ValidatedTopic};
 use odradek_plan::topic::{limits, reconcile};
+use serde_json::Value;
 
 use crate::caches::Cache;
 use crate::calls::CallError;
 use crate::context::Context;
 use crate::context::grants::Counts;
 use crate::managed::{RESYNC, Reconcile, counted};
+use crate::planted::{Planted, PlantedBug};
 use crate::resource_writes;
 
 /// Requeue interval while replicas are copied.
@@ -35,7 +38,20 @@ impl Reconcile for Topic {
         &context.topics
     }
 
-    fn validate(&self, siblings: &[Arc<Self>], cluster: &ClusterState) -> Result<ValidatedTopic, Vec<ValidationError>> {
+    fn validate(
+        &self,
+        siblings: &[Arc<Self>],
+        cluster: &ClusterState,
+        planted: Planted,
+    ) -> Result<ValidatedTopic, Vec<ValidationError>> {
+        if planted.has(PlantedBug::LongSettingSent) {
+            let mut short = self.clone();
+            let is_long = |value: &Value| value.as_str().is_some_and(|text| text.len() > MAX_VALUE_BYTES);
+            let long: Vec<_> = short.spec.config.extract_if(.., |_, value| is_long(value)).collect();
+            let mut valid = validate::validate(&short, siblings, cluster)?;
+            valid.new.config.extend(long.into_iter().filter_map(|(name, value)| Some((name, value.as_str()?.into()))));
+            return Ok(valid);
+        }
         validate::validate(self, siblings, cluster)
     }
 

@@ -336,5 +336,5 @@ fn has_no_listener(obstacles: &[ValidationError]) -> bool {
 }
 
 fn is_final(error: &KafkaError) -> bool {
-    matches!(error, KafkaError::Refused { retriable: false, .. })
+    matches!(error, KafkaError::Refused { retriable: false, .. } | KafkaError::TooLarge(_))
 }

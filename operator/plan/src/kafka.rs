@@ -53,6 +53,10 @@ pub enum KafkaError {
         /// Whether the same request may succeed later.
         retriable: bool,
     },
+    /// A value of the request does not fit into Kafka's protocol, or the response exceeds the operator's limit. This says
+    /// nothing about the brokers, and a retry does not help. The text describes the size.
+    #[error("{0}")]
+    TooLarge(String),
 }
 
 /// An existing topic.

@@ -1,7 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The bugs that the model of balancing plants, to prove that its checks find them. A release contains none of them.
+//! The bugs that the model of balancing and the operator's histories plant, to prove that their checks find them. A release
+//! contains none of them.
 
-/// A mistake in balancing by load.
+/// A mistake in balancing by load, or in the client of the brokers.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum PlantedBug {
     /// Every broker above the mean gives up load.
@@ -38,6 +39,8 @@ pub enum PlantedBug {
     CopiedBeforeLeaders,
     /// Replicas are copied for load although no maintenance window is open.
     CopiedOutsideWindow,
+    /// Any failed request counts as an outage of the brokers, and makes the next calls to that Cluster fail.
+    RequestErrorShared,
 }
 
 /// The planted bug that is switched on, if any.

@@ -12,6 +12,8 @@ use crate::failure::ValidationError;
 pub const BROKERS_UNREACHABLE: &str = "BrokersUnreachable";
 /// Reason if the brokers returned an error.
 pub const BROKERS_REJECTED: &str = "BrokersRejected";
+/// Reason if a resource, one of its requests or a response is too large.
+pub const TOO_LARGE: &str = "TooLarge";
 /// Reason while the API server or the brokers fail during a deletion.
 pub const DELETION_FAILED: &str = "DeletionFailed";
 

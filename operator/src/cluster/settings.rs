@@ -44,7 +44,7 @@ pub(super) async fn apply(
 fn failure(names: &str, error: &KafkaError) -> PhaseFailure {
     let message = format!("spec.config: cannot change {names}: {error}");
     match error {
-        KafkaError::Refused { retriable: false, .. } => PhaseFailure {
+        KafkaError::Refused { retriable: false, .. } | KafkaError::TooLarge(_) => PhaseFailure {
             reason: "SettingsRefused",
             message: format!("{message}; correct the spec, or the dynamic setting that contradicts it"),
             stalled: true,

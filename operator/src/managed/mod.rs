@@ -28,6 +28,7 @@ use crate::caches::Cache;
 use crate::calls::{CallError, with_timeout};
 use crate::context::Context;
 use crate::context::grants::Counts;
+use crate::planted::Planted;
 use crate::reconcile_error::ReconcileError;
 use crate::resource_writes;
 
@@ -49,7 +50,12 @@ pub(crate) trait Reconcile: ManagedResource {
     fn cache(context: &Context) -> &Cache<Self>;
 
     /// `siblings` are the other resources for the same object.
-    fn validate(&self, siblings: &[Arc<Self>], cluster: &ClusterState) -> Result<Self::Valid, Vec<ValidationError>>;
+    fn validate(
+        &self,
+        siblings: &[Arc<Self>],
+        cluster: &ClusterState,
+        planted: Planted,
+    ) -> Result<Self::Valid, Vec<ValidationError>>;
 
     /// Brings the object in line with the spec. `changes` gets what has changed.
     fn apply(
@@ -174,7 +180,7 @@ async fn validate_and_sign<K: Reconcile>(
         }
         signature = owner::sign(&resource, &siblings, context).await?;
     }
-    Ok((resource.validate(&siblings, cluster), signature))
+    Ok((resource.validate(&siblings, cluster, context.planted), signature))
 }
 
 /// Those of the objects in Kafka that count towards the limits of a resource's namespace.

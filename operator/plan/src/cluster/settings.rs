@@ -27,6 +27,8 @@ const OPERATOR_SETTINGS: &[(&str, &str)] = &[
 
 /// Maximum number of errors in a message.
 const MAX_ERRORS: usize = 8;
+/// Maximum length of the value of a topic or group setting: the longest string in Kafka's protocol.
+pub const MAX_VALUE_BYTES: usize = i16::MAX as usize;
 
 /// The keys of a Cluster's `spec.config`, each either accepted or refused.
 #[derive(Clone, Debug, Default)]
@@ -112,12 +114,16 @@ pub(super) fn contradiction(settings: &BTreeMap<String, String>) -> Option<Strin
 
 /// Returns a topic's settings as text, or an error message for each invalid one.
 pub(crate) fn topic_settings(config: &BTreeMap<String, Value>) -> Result<BTreeMap<String, String>, Vec<String>> {
-    normalized(config, |name, value| TopicSettings::normalize(name, value).map_err(|error| error.to_string()))
+    normalized(config, |name, value| {
+        check_length(value)?;
+        TopicSettings::normalize(name, value).map_err(|error| error.to_string())
+    })
 }
 
 /// As [`topic_settings`], for a group. Only the brokers check the bounds that depend on their own settings.
 pub(crate) fn group_settings(config: &BTreeMap<String, Value>) -> Result<BTreeMap<String, String>, Vec<String>> {
     normalized(config, |name, value| {
+        check_length(value)?;
         let setting = GroupSetting::find(name).ok_or("unknown group setting")?;
         let value = setting.kind().normalize(value).map_err(|allowed| match setting.min.zip(setting.max) {
             // The type allows more than the brokers' bounds do.
@@ -133,6 +139,14 @@ pub(crate) fn group_settings(config: &BTreeMap<String, Value>) -> Result<BTreeMa
         }
         Ok(value)
     })
+}
+
+fn check_length(value: &str) -> Result<(), String> {
+    let length = value.len();
+    if length > MAX_VALUE_BYTES {
+        return Err(format!("has {length} bytes, but Kafka's protocol allows at most {MAX_VALUE_BYTES}; shorten it"));
+    }
+    Ok(())
 }
 
 /// Returns the settings as the text from `normalize`, or an error message for each one that it refuses.

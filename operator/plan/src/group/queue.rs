@@ -32,7 +32,9 @@ pub(super) async fn create(
     }
     match add_topics(group, cluster, kafka, changes).await {
         Err(error @ KafkaError::Refused { retriable: true, .. }) => Ok(GroupState::CreatingQueue(error.to_string())),
-        Err(error @ KafkaError::Refused { retriable: false, .. }) => Ok(GroupState::QueueRefused(error.to_string())),
+        Err(error @ (KafkaError::Refused { retriable: false, .. } | KafkaError::TooLarge(_))) => {
+            Ok(GroupState::QueueRefused(error.to_string()))
+        }
         other => other,
     }
 }

@@ -12,7 +12,7 @@ use odradek_wire::messages::{
     DescribeLogDirsRequest, DescribeLogDirsResponse, ListPartitionReassignmentsRequest, MetadataRequest,
     OngoingPartitionReassignment, ReassignablePartition, ReassignableTopic, UnregisterBrokerRequest,
 };
-use odradek_wire::{ErrorCode, Request, Text};
+use odradek_wire::{ErrorCode, Text};
 
 use super::wire::{WireKafka, check_error};
 use super::{BrokerFindings, ClusterKey, KafkaError};
@@ -98,15 +98,6 @@ impl WireKafka {
         }
         partitions.sort_by(|one, other| (&one.topic, one.index).cmp(&(&other.topic, other.index)));
         Ok(Layout { brokers, partitions, measurement: None })
-    }
-
-    async fn call_once<R: Request>(
-        &self,
-        connection: &mut Connection,
-        cluster: &ClusterKey,
-        request: R,
-    ) -> Result<R::Response, KafkaError> {
-        connection.call(request).await.map_err(|error| self.record_failure(cluster, &error))
     }
 
     async fn ongoing(&self, connection: &mut Connection, cluster: &ClusterKey) -> Result<Ongoing, KafkaError> {

@@ -1,9 +1,12 @@
 // SPDX-License-Identifier: Apache-2.0
 //! Talks to brokers with Kafka's protocol, through their private listeners.
 //!
-//! Concurrent calls never share a connection, so a slow request does not delay others. After a call gets no response,
-//! further calls to that Cluster fail immediately for a short time. Otherwise the Topics of an unavailable Cluster
+//! Concurrent calls never share a connection, so a slow request does not delay others. After an attempt to connect has
+//! failed, further calls to that Cluster fail immediately for a short time. Otherwise the Topics of an unavailable Cluster
 //! would wait for one timeout after another.
+//!
+//! The failure of a request is never passed on to other calls, since its content may be the cause, and a tenant chooses
+//! that content.
 
 mod connect;
 mod first_answer;
@@ -18,9 +21,9 @@ use std::time::{Duration, Instant};
 use futures::future::BoxFuture;
 use odradek_model::{OPERATOR_RESOURCE, TopicId};
 pub use odradek_wire::client::ClientStream;
+use odradek_wire::client::Connection;
 pub use odradek_wire::client::TlsFiles;
 pub use odradek_wire::client::tls::TlsClient;
-use odradek_wire::client::{ClientError, Connection};
 use odradek_wire::messages::{
     ConfigResourceType, ConfigSource, DeleteTopicState, DeleteTopicsRequest, DescribeClusterRequest,
     DescribeConfigsRequest, ElectLeadersRequest, ElectionType, MetadataRequest, TopicPartitions,
@@ -28,11 +31,12 @@ use odradek_wire::messages::{
 use odradek_wire::{ErrorCode, Request, Text, requests};
 use parking_lot::{Mutex, MutexGuard};
 
-use self::connect::{LoadedCertificate, NOT_FOUND, unreachable};
+use self::connect::{LoadedCertificate, NOT_FOUND, request_error};
 use super::{BrokerFindings, ClusterKey, ClusterView, Kafka, KafkaError, KafkaFuture, NewTopic, StopCheck, TopicView};
 use crate::placement::{Layout, Move, Reports, Space};
+use crate::planted::{Planted, PlantedBug};
 
-/// How long calls fail at once after one without a response. Shorter than the minimum requeue interval.
+/// How long calls fail at once after a failed attempt to connect. Shorter than the minimum requeue interval.
 const FAIL_FAST_TIME: Duration = Duration::from_millis(1500);
 /// Maximum number of idle connections per Cluster: one for each worker that a single namespace can use for Topics, Groups
 /// and Users. Only a Cluster that has needed them at once has this number.
@@ -66,7 +70,7 @@ pub trait Addresses: Send + Sync {
 pub(super) struct Connections {
     idle: Vec<Connection>,
     pub(super) certificate: Option<LoadedCertificate>,
-    /// Time and error of the last call without a response, until a call succeeds.
+    /// Time and error of the last failed attempt to connect, until a connection works again.
     failed: Option<(Instant, KafkaError)>,
 }
 
@@ -75,12 +79,14 @@ pub struct WireKafka {
     pub(super) addresses: Box<dyn Addresses>,
     /// One entry per Cluster, until `forget` removes it.
     connections: Mutex<HashMap<ClusterKey, Connections>>,
+    /// Set only by tests.
+    pub planted: Planted,
 }
 
 impl WireKafka {
     /// Creates a client.
     pub fn new(addresses: Box<dyn Addresses>) -> Self {
-        Self { addresses, connections: Mutex::default() }
+        Self { addresses, connections: Mutex::default(), planted: Planted::default() }
     }
 
     pub(super) fn lock(&self) -> MutexGuard<'_, HashMap<ClusterKey, Connections>> {
@@ -120,7 +126,8 @@ impl WireKafka {
     /// Connects to any ready broker.
     pub(super) async fn connect(&self, cluster: &ClusterKey) -> Result<Connection, KafkaError> {
         let connected = self.open(cluster, &self.addresses.bootstrap(cluster)).await;
-        connected.inspect_err(|error| self.fail_fast(cluster, error))
+        self.remember(cluster, connected.as_ref().err());
+        connected
     }
 
     /// Connects to one broker. Its failure says nothing about the others.
@@ -128,34 +135,50 @@ impl WireKafka {
         self.open(cluster, &self.addresses.private(cluster, broker)).await
     }
 
-    /// Sends a request, and keeps the connection for later calls if it succeeded.
+    /// Sends a request, and keeps the connection for later calls if it is still usable.
     async fn call_on<R: Request>(
         &self,
         mut connection: Connection,
         cluster: &ClusterKey,
         request: R,
     ) -> Result<R::Response, KafkaError> {
-        let response = connection.call(request).await.map_err(|error| self.record_failure(cluster, &error))?;
+        let result = self.call_once(&mut connection, cluster, request).await;
         if let Some(connections) = self.lock().get_mut(cluster) {
-            connections.failed = None;
-            if connections.idle.len() < MAX_IDLE_CONNECTIONS {
+            if let Err(KafkaError::Unreachable { .. }) = result {
+                // The next call has to connect, and so finds out whether the brokers or this request were at fault.
+                connections.idle.clear();
+            } else {
+                connections.failed = None;
+            }
+            if connection.is_open() && connections.idle.len() < MAX_IDLE_CONNECTIONS {
                 connections.idle.push(connection);
             }
         }
-        Ok(response)
+        if self.planted.has(PlantedBug::RequestErrorShared)
+            && let Err(error) = &result
+        {
+            let error = connect::unreachable(&self.addresses.bootstrap(cluster), error);
+            self.remember(cluster, Some(&error));
+            return Err(error);
+        }
+        result
     }
 
-    pub(super) fn record_failure(&self, cluster: &ClusterKey, error: &ClientError) -> KafkaError {
-        let failure = unreachable(&self.addresses.bootstrap(cluster), error);
-        self.fail_fast(cluster, &failure);
-        failure
+    /// Sends a request on a connection from [`Self::connect`].
+    pub(super) async fn call_once<R: Request>(
+        &self,
+        connection: &mut Connection,
+        cluster: &ClusterKey,
+        request: R,
+    ) -> Result<R::Response, KafkaError> {
+        connection.call(request).await.map_err(|error| request_error(&self.addresses.bootstrap(cluster), &error))
     }
 
-    /// Lets the calls of the next moment fail with this error.
-    fn fail_fast(&self, cluster: &ClusterKey, error: &KafkaError) {
+    /// Lets the calls of the next moment fail with this error; `None` lets them proceed.
+    fn remember(&self, cluster: &ClusterKey, error: Option<&KafkaError>) {
         // A deleted Cluster has no entry any more.
         if let Some(connections) = self.lock().get_mut(cluster) {
-            connections.failed = Some((Instant::now(), error.clone()));
+            connections.failed = error.map(|error| (Instant::now(), error.clone()));
         }
     }
 
@@ -287,7 +310,7 @@ impl Kafka for WireKafka {
             let request = requests::alter_settings(ConfigResourceType::Broker, OPERATOR_RESOURCE, changes);
             // The bootstrap Service has no address until a broker is ready.
             let response = self.connect_to(cluster, broker).await?.call(request).await;
-            let response = response.map_err(|error| unreachable(&self.addresses.private(cluster, broker), &error))?;
+            let response = response.map_err(|error| request_error(&self.addresses.private(cluster, broker), &error))?;
             let result = only(response.responses)?;
             check_error(result.error_code, result.error_message.as_deref())
         })

@@ -7,7 +7,7 @@ use crate::conditions::{self, NewCondition, new_condition};
 use crate::failure::ValidationError;
 use crate::kafka::KafkaError;
 use crate::pause::Observation;
-use crate::summary::{self, BROKERS_REJECTED, BROKERS_UNREACHABLE};
+use crate::summary::{self, BROKERS_REJECTED, BROKERS_UNREACHABLE, TOO_LARGE};
 
 /// A change that was made in Kafka.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -64,6 +64,7 @@ impl<State> Outcome<State> {
             KafkaError::Unreachable { .. } => Self::Retrying { reason: BROKERS_UNREACHABLE, message },
             KafkaError::Refused { retriable: true, .. } => Self::Retrying { reason: BROKERS_REJECTED, message },
             KafkaError::Refused { retriable: false, .. } => Self::Rejected { reason: BROKERS_REJECTED, message },
+            KafkaError::TooLarge(_) => Self::Rejected { reason: TOO_LARGE, message },
         }
     }
 

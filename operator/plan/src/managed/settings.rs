@@ -8,6 +8,7 @@ use kube_core::{Resource, ResourceExt};
 use super::outcome::{KafkaChange, Outcome};
 use super::resource::ManagedResource;
 use crate::failure::ValidationError;
+use crate::summary::TOO_LARGE;
 
 /// The only setting and the only annotation of a resource that was too large to be read whole. No such setting exists, so the
 /// resource is invalid. Like any invalid resource, it keeps its object and can be deleted.
@@ -22,7 +23,7 @@ pub fn is_shortened(resource: &impl Resource) -> bool {
 pub(crate) fn invalid(resource: &impl Resource, faults: &[String]) -> ValidationError {
     if is_shortened(resource) {
         let message = "this resource is too large or too deeply nested for the operator; shorten its spec and metadata";
-        return ValidationError { reason: "TooLarge", message: message.into() };
+        return ValidationError { reason: TOO_LARGE, message: message.into() };
     }
     ValidationError { reason: "InvalidConfig", message: faults.join("; ") }
 }

@@ -10,7 +10,7 @@ use crate::conditions;
 use crate::failure::ValidationError;
 use crate::kafka::KafkaError;
 use crate::pause::Observation;
-use crate::summary::{self, BROKERS_REJECTED, BROKERS_UNREACHABLE};
+use crate::summary::{self, BROKERS_REJECTED, BROKERS_UNREACHABLE, TOO_LARGE};
 
 /// Reason if another User has the same name in the same Cluster.
 pub const USER_CONFLICT: &str = "UserConflict";
@@ -65,6 +65,7 @@ impl From<KafkaError> for UserOutcome {
             KafkaError::Unreachable { .. } => Self::Retrying { reason: BROKERS_UNREACHABLE, message },
             KafkaError::Refused { retriable: true, .. } => Self::Retrying { reason: BROKERS_REJECTED, message },
             KafkaError::Refused { retriable: false, .. } => Self::Rejected { reason: BROKERS_REJECTED, message },
+            KafkaError::TooLarge(_) => Self::Rejected { reason: TOO_LARGE, message },
         }
     }
 }

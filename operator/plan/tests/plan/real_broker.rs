@@ -10,8 +10,9 @@ use odradek_assembly::config::Config;
 use odradek_crds::Cluster;
 use odradek_harness::checkout;
 use odradek_plan::cluster::{ObservedCluster, build};
+use odradek_plan::kafka::users::KafkaUsers as _;
 use odradek_plan::kafka::wire::{Addresses, TlsClient, TlsFiles, WireKafka};
-use odradek_plan::kafka::{ClusterKey, Kafka, KafkaError, NewTopic};
+use odradek_plan::kafka::{ClusterKey, Kafka, KafkaError, KafkaGroups as _, NewTopic};
 use odradek_plan::placement::Move;
 
 use crate::local_broker::LocalBroker;
@@ -156,6 +157,21 @@ async fn a_request_without_a_response_delays_no_other_one() {
     let second = tokio::time::timeout(Duration::from_mins(1), kafka.topic(&key, "second")).await;
     assert_eq!(second.expect("the second request waits for the first").unwrap(), None);
     drop(stalled);
+    broker.running.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_request_that_cannot_be_encoded_fails_alone() {
+    let broker = LocalBroker::start(CLUSTER, &["127.0.0.1"]).await;
+    let (kafka, long) = (broker.operator(), "a".repeat(40_000));
+    let topic = NewTopic { name: "long".into(), config: [("x".into(), long.clone())].into(), ..NewTopic::default() };
+    let errors = [
+        kafka.create_topic(&key(), &topic).await.err(),
+        kafka.group_settings(&key(), &long).await.err(),
+        kafka.user(&key(), &long).await.err(),
+    ];
+    assert!(errors.iter().all(|error| matches!(error, Some(KafkaError::TooLarge(_)))), "{errors:?}");
+    assert_eq!(kafka.topic(&key(), "orders").await, Ok(None));
     broker.running.shutdown().await;
 }
 

@@ -178,6 +178,8 @@ pub(super) enum Attack {
     ReachForBucket,
     /// Creates Topics with odd and invalid values for the preferred zone and the pin.
     OddPlacement,
+    /// Writes all of `extremes::LONGEST`, and keeps the operator busy with them while another team creates a Topic.
+    LongestValues,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq)]

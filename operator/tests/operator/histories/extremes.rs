@@ -9,6 +9,7 @@ use hyper::header::CONTENT_TYPE;
 use hyper::{Method, Request};
 use kube::Client;
 use odradek_crds::Kind;
+use odradek_model::{GROUP_SETTINGS, TopicSettings};
 use serde_json::{Value, json};
 
 use super::resources::{CLUSTER, CONNECT, HOSTILE, items, text};
@@ -45,6 +46,32 @@ pub(super) static ALL: LazyLock<Vec<Extreme>> = LazyLock::new(|| {
         all.extend(
             metadata("odradek.dev/v1alpha1").map(|metadata| Extreme { kind, patch: json!({"metadata": metadata}) }),
         );
+    }
+    all
+});
+
+/// The longest string in Kafka's protocol.
+const MAX_STRING_BYTES: usize = i16::MAX as usize;
+
+/// Topics, Groups and Users with the longest value of one field each. Unlike those in [`ALL`], their names have a prefix that the
+/// Cluster admits and their settings exist, so the operator has to encode them for the brokers.
+pub(super) static LONGEST: LazyLock<Vec<Extreme>> = LazyLock::new(|| {
+    let (kinds, mut all) = ([Kind::Topic, Kind::Group, Kind::User], Vec::new());
+    for Extreme { kind, patch } in ALL.iter().filter(|of| kinds.contains(&of.kind) && of.patch["spec"].is_object()) {
+        let admitted: Value = patch.to_string().replace("\"aaa", "\"e-a").parse().unwrap();
+        all.extend((admitted != *patch).then_some(Extreme { kind: *kind, patch: admitted }));
+    }
+    all.extend(
+        kinds.map(|kind| Extreme { kind, patch: json!({"metadata": {"name": format!("e-{}", "b".repeat(251))}}) }),
+    );
+    // A schema cannot bound a setting, so these are as long as the protocol allows, and a little longer.
+    let lengths = [MAX_STRING_BYTES, MAX_STRING_BYTES + 4];
+    let texts = lengths.map(|length| ["a".repeat(length), "0:0,".repeat(length / 4) + "0:0"]).concat();
+    let of_topics = TopicSettings::descriptions().iter().map(|setting| (Kind::Topic, setting.name, setting.kind));
+    let of_groups = GROUP_SETTINGS.iter().map(|setting| (Kind::Group, setting.name, setting.kind()));
+    for (kind, name, type_) in of_topics.chain(of_groups) {
+        let valid = texts.iter().filter(|text| type_.normalize(text).is_ok());
+        all.extend(valid.map(|text| Extreme { kind, patch: json!({"spec": {"config": {name: text}}}) }));
     }
     all
 });
@@ -128,6 +155,12 @@ impl Extreme {
     /// Whether the value is one that no schema can bound.
     pub(super) fn is_unbounded(&self) -> bool {
         self.patch["metadata"].is_object() || self.patch.to_string().contains('@')
+    }
+
+    /// Whether one of its settings does not fit into Kafka's protocol.
+    pub(super) fn has_oversized_setting(&self) -> bool {
+        let mut settings = self.patch["spec"]["config"].as_object().into_iter().flatten();
+        settings.any(|(_, value)| text(value).len() > MAX_STRING_BYTES)
     }
 
     /// Creates the resource for the Cluster in the namespace `home`; false if the API server rejects the extreme value.

@@ -85,6 +85,10 @@ pub(super) fn generate(seed: u64, steps: usize) -> History {
         // The first seeds do not wait for the clock.
         generator.insert_deferred_change([WaitEnd::Request, WaitEnd::Removal, WaitEnd::Clock][(seed / 3 % 3) as usize]);
     }
+    if generator.has(Feature::Hostile) {
+        // First, since it needs healthy brokers. Its resources stay for the whole history.
+        generator.actions.insert(0, Action::Attack(Attack::LongestValues));
+    }
     History { features: generator.features, actions: generator.actions }
 }
 

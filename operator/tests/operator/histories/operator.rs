@@ -177,7 +177,10 @@ pub(super) async fn run(namespaces: Namespaces, connection: Arc<Connection>, bug
     // Nothing here would enforce them.
     (settings.omitted.disruption_budgets, settings.omitted.network_policies) = (true, true);
     loop {
-        let kafka = WireKafka::new(Box::new(LocalBroker { namespaces: namespaces.clone() }));
+        let mut kafka = WireKafka::new(Box::new(LocalBroker { namespaces: namespaces.clone() }));
+        if bug == Some(PlantedBug::LongSettingSent) {
+            kafka.planted.bug = Some(odradek_plan::planted::PlantedBug::RequestErrorShared);
+        }
         let client = api_client::guard(connection.client(namespaces.client.clone()), Planted { bug });
         let mut context = Context::new(client, Arc::new(kafka), settings.clone(), Metrics::default(), "test");
         context.planted.bug = bug;

@@ -47,7 +47,7 @@ const fn home(edit: ClusterEdit) -> Action {
     Action::EditCluster(Namespace::Home, edit)
 }
 
-pub(super) const SEARCHES: [Search; 15] = [
+pub(super) const SEARCHES: [Search; 16] = [
     // After its next start, the operator no longer sees the tenant's resources.
     search(PlantedBug::ObjectsParsedTogether, "Outdated", |actions| {
         let [earlier @ .., Action::Create(slot, _) | Action::Edit(slot, Edit::Change(_) | Edit::Pause)] = actions
@@ -113,5 +113,8 @@ pub(super) const SEARCHES: [Search; 15] = [
     }),
     search(PlantedBug::RestartedOutsideWindow, "no maintenance window is open", |actions| {
         matches!(actions, [.., Action::DeferChange { .. }])
+    }),
+    search(PlantedBug::LongSettingSent, "the Topic of another team", |actions| {
+        matches!(actions, [.., Action::Attack(Attack::LongestValues)])
     }),
 ];

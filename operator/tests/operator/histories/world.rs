@@ -6,6 +6,7 @@ mod bucket;
 mod bucket_restore;
 mod connect;
 mod earlier_states;
+mod longest_values;
 mod maintenance;
 
 use std::collections::{BTreeMap, BTreeSet};

@@ -5,10 +5,11 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use odradek_wire::Text;
 use odradek_wire::client::tls::TlsClient;
-use odradek_wire::client::{ClientOptions, Connection};
+use odradek_wire::client::{ClientError, ClientOptions, Connection};
+use odradek_wire::frame::FrameError;
 use odradek_wire::private::{ClusterStatusRequest, ClusterStatusResponse};
+use odradek_wire::{EncodeError, Text};
 use serde::de::DeserializeOwned;
 
 use super::WireKafka;
@@ -119,6 +120,20 @@ impl WireKafka {
             });
         }
         Ok(answer)
+    }
+}
+
+/// The error of a request on an established connection.
+pub(super) fn request_error(address: &str, error: &ClientError) -> KafkaError {
+    match error {
+        ClientError::Encode(EncodeError::TooLong { length }) => {
+            KafkaError::TooLarge(format!("a value of {length} bytes is too long for Kafka's protocol; shorten it"))
+        }
+        ClientError::Frame(FrameError::TooLarge { size, max }) => KafkaError::TooLarge(format!(
+            "the brokers' response has {size} bytes, but the operator accepts at most {max}; reduce the number of \
+             partitions, groups or ACLs that it describes"
+        )),
+        _ => unreachable(address, error),
     }
 }
 

@@ -10,7 +10,7 @@ use odradek_wire::messages::{
 };
 use odradek_wire::{ErrorCode, Request};
 
-use super::connect::unreachable;
+use super::connect::request_error;
 use super::{WireKafka, check_error, only};
 use crate::kafka::{ClusterKey, KafkaError, KafkaFuture, KafkaGroups};
 
@@ -117,7 +117,7 @@ impl WireKafka {
         let coordinator = only(self.call(cluster, find).await?.coordinators)?;
         check_error(coordinator.error_code, None)?;
         let response = self.connect_to(cluster, coordinator.node_id).await?.call(request).await;
-        response.map_err(|error| unreachable(&self.addresses.private(cluster, coordinator.node_id), &error))
+        response.map_err(|error| request_error(&self.addresses.private(cluster, coordinator.node_id), &error))
     }
 
     /// False if the coordinator does not know the group.

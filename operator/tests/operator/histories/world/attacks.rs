@@ -76,6 +76,7 @@ impl World {
                     topics.create(&format!("{name}-{number}"), &resource(&topic)).await?;
                 }
             }
+            Attack::LongestValues => Box::pin(self.write_longest_values()).await?,
             Attack::HideAcl => self.hide_acl(&format!("e-{name}"), user(cluster)).await?,
             Attack::ResistExclusion { is_too_large } => {
                 // This prefix has no limits, which earlier attacks could have used up.
