@@ -7,6 +7,7 @@
 mod budget;
 mod reader;
 mod rest;
+mod slow_reads;
 
 use std::collections::{BTreeMap, HashMap};
 use std::net::SocketAddr;
@@ -30,13 +31,15 @@ use odradek_plan::connector::workers::{ObservedConnector, Summary};
 use odradek_plan::failure::PhaseFailure;
 use odradek_plan::kafka::wire::{TlsClient, TlsFiles};
 use parking_lot::Mutex;
-use tokio::sync::{OnceCell, Semaphore};
-use tokio::time::{Instant, sleep, timeout};
+use tokio::sync::{OnceCell, Semaphore, SemaphorePermit};
+use tokio::time::{Instant, sleep};
 
 use self::budget::{Budget, Charge};
 pub(crate) use self::reader::{Reader, explain_budget};
 use self::rest::{Connection, RestError, WORKERS_UNAVAILABLE, Worker};
+use self::slow_reads::SlowReads;
 use crate::calls::CallError;
+use crate::planted::Planted;
 
 /// A poll waits this long for more reconciliations that need one. So a Connect gets at most four in a second.
 const POLL_DELAY: Duration = Duration::from_millis(250);
@@ -44,12 +47,11 @@ const POLL_DELAY: Duration = Duration::from_millis(250);
 const NEXT_WORKER_DELAY: Duration = Duration::from_millis(500);
 /// Maximum number of workers that a poll asks. One that hangs soon fails its readiness probe, and makes room for another.
 const MAX_ASKED_WORKERS: u32 = 8;
-/// Time of a poll for the topics of all connectors. Each request takes a few milliseconds.
-const TOPICS_TIMEOUT: Duration = Duration::from_secs(2);
-/// Memory after which a poll asks for no more topics: 50,000 names of 60 bytes.
-const MAX_TOPICS_BYTES: usize = 4 << 20;
 /// Maximum number of concurrent changes in a Connect: a third of the 200 threads of a worker's HTTP server.
 const MAX_CHANGES: usize = 64;
+/// How many of these changes are reserved for requests without settings. Only a validation of settings waits for a plugin, so
+/// connectors whose validations hang cannot prevent a stop, a restart or a deletion.
+const RESERVED_CHANGES: usize = MAX_CHANGES / 4;
 /// Time after a response in which failed polls are not reported. It covers two regular polls with their timeouts.
 const SILENCE_TOLERANCE: Duration = Duration::from_secs(30);
 /// Memory for the responses of all workers: three eighths of the chart's limit. Half of it is enough for 1,000 connectors with
@@ -81,11 +83,19 @@ type Polled = Result<Arc<Poll>, PhaseFailure>;
 
 /// The workers of one Connect.
 struct WorkerGroup {
-    /// The last poll and its start. Locked during a poll.
-    last: tokio::sync::Mutex<Option<(Instant, Polled)>>,
+    /// Locked during a poll.
+    polls: tokio::sync::Mutex<Polls>,
     changes: Arc<Semaphore>,
     summary: Mutex<Option<(Summary, Charge)>>,
     last_response: Mutex<Option<Instant>>,
+}
+
+/// What a poll leaves for the next one.
+#[derive(Default)]
+struct Polls {
+    /// The last poll and its start.
+    last: Option<(Instant, Polled)>,
+    slow: SlowReads,
 }
 
 /// What a worker has reported.
@@ -151,9 +161,10 @@ impl ConnectWorkers {
     }
 
     /// Returns a poll that began after this call. Waits for at most two polls, since the lock is fair.
-    pub(crate) async fn poll(&self, connect: &Connect, client: &Client) -> Result<Polled, CallError> {
+    pub(crate) async fn poll(&self, connect: &Connect, client: &Client, planted: Planted) -> Result<Polled, CallError> {
         let (asked, group) = (Instant::now(), self.group(connect));
-        let mut last = group.last.lock().await;
+        let mut polls = group.polls.lock().await;
+        let Polls { last, slow } = &mut *polls;
         if let Some((_, polled)) = last.as_ref().filter(|(begun, _)| *begun >= asked) {
             return Ok(polled.clone());
         }
@@ -162,7 +173,9 @@ impl ConnectWorkers {
         sleep(POLL_DELAY).await;
         let begun = Instant::now();
         let polled = match Box::pin(find_workers(connect, self.reader(connect, client))).await {
-            Ok(ready) => Box::pin(ask_workers(connect, ready, Arc::clone(&group.changes), &self.responses)).await,
+            Ok(ready) => {
+                Box::pin(ask_workers(connect, ready, Arc::clone(&group.changes), &self.responses, slow, planted)).await
+            }
             Err(error) => Err(explain_budget(error)?),
         };
         if polled.is_ok() {
@@ -174,7 +187,7 @@ impl ConnectWorkers {
 
     fn group(&self, connect: &Connect) -> Arc<WorkerGroup> {
         let new = || WorkerGroup {
-            last: tokio::sync::Mutex::default(),
+            polls: tokio::sync::Mutex::default(),
             changes: Arc::new(Semaphore::new(MAX_CHANGES)),
             summary: Mutex::default(),
             last_response: Mutex::default(),
@@ -201,7 +214,14 @@ async fn find_workers(connect: &Connect, reader: Reader) -> Result<ReadyWorkers,
     Ok(ReadyWorkers { workers, secrets_hash: secrets_hash(&pods), reader })
 }
 
-async fn ask_workers(connect: &Connect, ready: ReadyWorkers, changes: Arc<Semaphore>, budget: &Budget) -> Polled {
+async fn ask_workers(
+    connect: &Connect,
+    ready: ReadyWorkers,
+    changes: Arc<Semaphore>,
+    budget: &Budget,
+    slow: &mut SlowReads,
+    planted: Planted,
+) -> Polled {
     let ReadyWorkers { workers, secrets_hash, reader } = ready;
     if workers.is_empty() {
         let message = format!("no worker of Connect {} is ready; see its conditions", connect.name_any());
@@ -219,19 +239,7 @@ async fn ask_workers(connect: &Connect, ready: ReadyWorkers, changes: Arc<Semaph
     let explain = |error: RestError| error.explain(false, &Redactor::default());
     let (listed, plugins, mut connection) = first.map_err(explain)?;
     // Only the first worker that has responded is asked for the large lists.
-    let mut connectors = connection.connectors(listed).await.map_err(explain)?;
-    let topics = async {
-        let mut bytes = 0;
-        for (name, connector) in &mut connectors {
-            connector.topics = connection.topics(name).await;
-            bytes += connector.topics.iter().flatten().map(|topic| size_of::<String>() + topic.len()).sum::<usize>();
-            if bytes > MAX_TOPICS_BYTES {
-                break;
-            }
-        }
-    };
-    // After the timeout, the remaining connectors keep the topics in their status.
-    let _ = timeout(TOPICS_TIMEOUT, topics).await;
+    let connectors = connection.connectors(listed, slow, planted).await.map_err(explain)?;
     let Connection { worker, charge, .. } = connection;
     Ok(Arc::new(Poll { connectors, plugins, charge, worker, reader, secrets_hash, changes, secrets: OnceCell::new() }))
 }
@@ -243,6 +251,12 @@ fn tls(secret: &Secret) -> Option<Arc<TlsClient>> {
     TlsClient::new(&files, false).ok().map(Arc::new)
 }
 
+/// A permit for one of the [`MAX_CHANGES`]; `None` if the request has to be retried later.
+fn admit<'a>(changes: &'a Semaphore, request: Request<'_>) -> Option<SemaphorePermit<'a>> {
+    let permit = changes.try_acquire().ok()?;
+    (!request.has_settings() || changes.available_permits() >= RESERVED_CHANGES).then_some(permit)
+}
+
 impl Poll {
     /// Sends a request to the worker that has responded. The failure has no value of a Secret.
     pub(crate) async fn change(
@@ -251,8 +265,8 @@ impl Poll {
         request: Request<'_>,
         connect: &Connect,
     ) -> Result<(), PhaseFailure> {
-        let Ok(_permit) = self.changes.try_acquire() else {
-            let message = format!("the workers are busy applying changes to {MAX_CHANGES} other connectors");
+        let Some(_permit) = admit(&self.changes, request) else {
+            let message = "the workers are busy applying changes to many other connectors".to_owned();
             return Err(PhaseFailure { reason: WORKERS_UNAVAILABLE, message, stalled: false });
         };
         let connection = Connection::new(self.worker.clone(), self.charge.sibling());
@@ -286,5 +300,18 @@ impl Poll {
             self.secrets_hash.zip(rest).is_some_and(|(hash, rest)| has_secrets(hash, &rest, &secrets[..listed]));
         let redactor = if are_current { Redactor::new(connect, &secrets) } else { Redactor::default() };
         Ok(reader.reserve(redactor.size()).map(|()| MountedSecrets { secrets, redactor, _reader: reader }))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn validations_that_hang_leave_room_for_a_deletion() {
+        let (changes, settings) = (Semaphore::new(MAX_CHANGES), BTreeMap::new());
+        let hanging: Vec<_> = std::iter::from_fn(|| admit(&changes, Request::Configure(&settings))).collect();
+        assert_eq!(hanging.len(), MAX_CHANGES - RESERVED_CHANGES);
+        assert!(admit(&changes, Request::Delete).is_some());
     }
 }

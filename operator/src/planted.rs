@@ -42,6 +42,8 @@ pub enum PlantedBug {
     /// A setting that is too long for Kafka's protocol reaches the encoder. The histories also plant `RequestErrorShared` of
     /// `odradek_plan`, so that other resources get its error.
     LongSettingSent,
+    /// A list of connectors that times out fails the poll, and with it all Connectors of the Connect.
+    SlowListFailsPoll,
 }
 
 /// The planted bug that is switched on, if any.

@@ -74,7 +74,11 @@ pub(super) fn limit(mut object: Vec<u8>, fields: ManagedFields) -> (Vec<u8>, usi
     if kind.is_none() || size.depth <= MAX_DEPTH && !is_too_large {
         return (object, size.memory);
     }
-    let reduced = if is_managed { shorten(object) } else { identity(&object) };
+    let reduced = match kind {
+        _ if is_managed => shorten(object),
+        Some(Kind::Connector) => connector_identity(&object),
+        _ => identity(&object),
+    };
     let reduced = reduced.to_string().into_bytes();
     let memory = measure(&reduced).memory;
     (reduced, memory)
@@ -85,6 +89,14 @@ fn identity(object: &[u8]) -> Value {
     let mut reduced = select(object, &["apiVersion", "kind", "status"]);
     reduced["metadata"] = select(value(object, "metadata"), &IDENTITY);
     reduced["spec"] = TOO_LARGE.into();
+    reduced
+}
+
+/// Also keeps the names that say which connector must not be deleted. The schema bounds them.
+fn connector_identity(object: &[u8]) -> Value {
+    let mut reduced = identity(object);
+    reduced["spec"] = select(value(object, "spec"), &["connectRef", "connectorName"]);
+    reduced["spec"]["config"] = TOO_LARGE.into();
     reduced
 }
 

@@ -53,6 +53,15 @@ impl Reader {
     where
         K: Resource<DynamicType = ()> + Clone + DeserializeOwned,
     {
+        self.list_as::<K, K>(params).await
+    }
+
+    /// Lists objects of the kind `K`, and parses only the fields of `T`.
+    pub(crate) async fn list_as<K, T>(&self, params: &ListParams) -> Result<ObjectList<T>, CallError>
+    where
+        K: Resource<DynamicType = ()>,
+        T: Clone + DeserializeOwned,
+    {
         let request = self.requests::<K>().list(params).map_err(kube::Error::BuildRequest);
         with_timeout(format!("list {}s", K::kind(&())), Box::pin(self.send("list", request))).await
     }

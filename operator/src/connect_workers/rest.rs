@@ -17,10 +17,12 @@ use odradek_plan::failure::PhaseFailure;
 use odradek_plan::kafka::wire::TlsClient;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
-use tokio::time::{Instant, timeout};
+use tokio::time::{Instant, timeout, timeout_at};
 
 use super::budget::Charge;
+use super::slow_reads::SlowReads;
 use crate::api_client::measure;
+use crate::planted::{Planted, PlantedBug};
 
 /// Reason if no worker responds.
 pub(super) const WORKERS_UNAVAILABLE: &str = "WorkersUnavailable";
@@ -41,6 +43,10 @@ const MIN_STATUS_BYTES: usize = 128 << 10;
 const MAX_MESSAGE_BYTES: usize = 32 << 10;
 /// Time to read the entries of a list separately: 1,000 requests of 10 ms. The remaining entries stay unknown.
 const ENTRIES_TIMEOUT: Duration = Duration::from_secs(10);
+/// Time of a poll for the topics of all connectors. Each request takes a few milliseconds.
+const TOPICS_TIMEOUT: Duration = Duration::from_secs(2);
+/// Memory after which a poll asks for no more topics: 50,000 names of 60 bytes.
+const MAX_TOPICS_BYTES: usize = 4 << 20;
 
 /// Connectors by name.
 type Connectors = BTreeMap<String, ObservedConnector>;
@@ -129,63 +135,105 @@ impl Connection {
         self.get("/connectors", MAX_LIST_BYTES).await
     }
 
-    /// All connectors, without their topics. If a list is too large, its entries are read separately, so that one
+    /// All connectors. If a list is too large, too slow or fails otherwise, its entries are read separately, so that one
     /// connector cannot hide the others.
-    pub(super) async fn connectors(&mut self, names: Vec<String>) -> Result<Connectors, RestError> {
+    pub(super) async fn connectors(
+        &mut self,
+        names: Vec<String>,
+        slow: &mut SlowReads,
+        planted: Planted,
+    ) -> Result<Connectors, RestError> {
         // Two lists, since one with states omits a connector whose first start has not ended.
-        let mut connectors = match self.get::<Connectors>("/connectors?expand=info", MAX_LIST_BYTES).await {
-            Ok(mut listed) => {
+        let mut connectors = match self.list("info", planted).await? {
+            Some(mut listed) => {
                 // The others were deleted during the request.
                 listed.retain(|_, connector| connector.info.is_some());
                 listed
             }
-            Err(RestError::TooLarge) => self.read_each_info(names).await?,
-            Err(error) => return Err(error),
+            None => self.read_each_info(names, slow).await?,
         };
-        match self.get::<Connectors>("/connectors?expand=status", MAX_LIST_BYTES).await {
-            Ok(mut states) => {
+        match self.list("status", planted).await? {
+            Some(mut states) => {
                 for (name, connector) in &mut connectors {
                     connector.status = states.remove(name).and_then(|found| found.status);
                 }
             }
-            Err(RestError::TooLarge) => self.read_each_status(&mut connectors).await,
-            Err(error) => return Err(error),
+            None => self.read_each_status(&mut connectors, slow).await,
         }
+        self.read_each_topics(&mut connectors, slow).await;
         Ok(connectors)
     }
 
-    async fn read_each_info(&mut self, names: Vec<String>) -> Result<Connectors, RestError> {
+    /// Lists this part of all connectors; `None` if that fails although the worker responds.
+    async fn list(&mut self, part: &str, planted: Planted) -> Result<Option<Connectors>, RestError> {
+        match self.get(&format!("/connectors?expand={part}"), MAX_LIST_BYTES).await {
+            Ok(listed) => Ok(Some(listed)),
+            Err(RestError::TooLarge) => Ok(None),
+            Err(error) if planted.has(PlantedBug::SlowListFailsPoll) => Err(error),
+            // No connector can slow down the list of names, so it shows whether the worker itself has failed.
+            Err(_) => self.send(Method::GET, "/connectors", None, MAX_LIST_BYTES).await.map(|_| None),
+        }
+    }
+
+    async fn read_each_info(&mut self, names: Vec<String>, slow: &mut SlowReads) -> Result<Connectors, RestError> {
         // The nodes of a B-tree can be half empty.
         if !self.charge.try_grow(2 * names.len() * size_of::<ObservedConnector>()) {
             return Err(RestError::TooLarge);
         }
-        let (mut connectors, deadline) = (Connectors::new(), Instant::now() + ENTRIES_TIMEOUT);
-        for name in names {
-            let mut connector = ObservedConnector::default();
-            if Instant::now() < deadline {
-                connector.info = self.get(&path(&name, ""), MAX_INFO_BYTES).await.ok();
-            }
-            connectors.insert(name, connector);
+        let mut connectors: Connectors = names.into_iter().map(|name| (name, ObservedConnector::default())).collect();
+        let deadline = Instant::now() + ENTRIES_TIMEOUT;
+        for (name, connector) in slow.order(&mut connectors, "") {
+            connector.info = self.get_entry(name, "", MAX_INFO_BYTES, deadline, slow).await.and_then(Result::ok);
         }
         Ok(connectors)
     }
 
-    async fn read_each_status(&mut self, connectors: &mut Connectors) {
+    async fn read_each_status(&mut self, connectors: &mut Connectors, slow: &mut SlowReads) {
         // Equal shares, so that the first connectors leave memory for the last ones.
         let max_bytes = (MAX_LIST_BYTES / connectors.len().max(1)).max(MIN_STATUS_BYTES);
         let deadline = Instant::now() + ENTRIES_TIMEOUT;
-        for (name, connector) in connectors {
-            if Instant::now() >= deadline {
-                connector.is_status_unreadable = true;
-                continue;
-            }
-            match self.get(&path(name, "/status"), max_bytes).await {
-                Ok(status) => connector.status = Some(status),
+        for (name, connector) in slow.order(connectors, "/status") {
+            match self.get_entry(name, "/status", max_bytes, deadline, slow).await {
+                Some(Ok(status)) => connector.status = Some(status),
                 // No worker has started the connector yet.
-                Err(RestError::Refused(StatusCode::NOT_FOUND, _)) => {}
-                Err(_) => connector.is_status_unreadable = true,
+                Some(Err(RestError::Refused(StatusCode::NOT_FOUND, _))) => {}
+                Some(Err(_)) | None => connector.is_status_unreadable = true,
             }
         }
+    }
+
+    /// A connector keeps the topics in its status if they are not read, as with `topic.tracking.enable=false`.
+    async fn read_each_topics(&mut self, connectors: &mut Connectors, slow: &mut SlowReads) {
+        let (deadline, mut bytes) = (Instant::now() + TOPICS_TIMEOUT, 0);
+        for (name, connector) in slow.order(connectors, "/topics") {
+            let found = self.get_entry::<Connectors>(name, "/topics", MAX_LIST_BYTES, deadline, slow).await;
+            let Some(mut topics) = found.and_then(|found| found.ok()?.remove(name)?.topics) else { continue };
+            topics.sort();
+            bytes += topics.iter().map(|topic| size_of::<String>() + topic.len()).sum::<usize>();
+            connector.topics = Some(topics);
+            if bytes > MAX_TOPICS_BYTES {
+                slow.add(name, "/topics");
+                break;
+            }
+        }
+    }
+
+    /// Reads a part of one connector, and notes whether that was slow; `None` after the deadline.
+    async fn get_entry<T: DeserializeOwned>(
+        &mut self,
+        name: &str,
+        part: &str,
+        max_bytes: usize,
+        deadline: Instant,
+        slow: &mut SlowReads,
+    ) -> Option<Result<T, RestError>> {
+        let begun = Instant::now();
+        if begun >= deadline {
+            return None;
+        }
+        let result = timeout_at(deadline, self.get(&path(name, part), max_bytes)).await.ok();
+        slow.record(name, part, begun.elapsed());
+        result
     }
 
     /// The connector classes, sorted.
@@ -193,14 +241,6 @@ impl Connection {
         let mut plugins: Vec<PluginStatus> = self.get("/connector-plugins", MAX_PLUGINS_BYTES).await?;
         plugins.sort_by(|one, other| (&one.class, &one.version).cmp(&(&other.class, &other.version)));
         Ok(plugins)
-    }
-
-    /// The topics of a connector, sorted; `None` after an error, as with `topic.tracking.enable=false`.
-    pub(super) async fn topics(&mut self, name: &str) -> Option<Vec<String>> {
-        let mut found: Connectors = self.get(&path(name, "/topics"), MAX_LIST_BYTES).await.ok()?;
-        let mut topics = found.remove(name)?.topics?;
-        topics.sort();
-        Some(topics)
     }
 
     /// Sends a change, and closes the connection.

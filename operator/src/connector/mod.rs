@@ -70,7 +70,7 @@ pub(crate) async fn reconcile(
     if let Err(conflict) = owner::check_rivals(cached, &context.connectors.select(is_rival)) {
         return Ok(reconciliation.fail(conflict, None).await?);
     }
-    Ok(match context.connect_workers.poll(&connect, &context.client).await? {
+    Ok(match context.connect_workers.poll(&connect, &context.client, context.planted).await? {
         Ok(poll) => Box::pin(reconciliation.apply(&connect, &poll, pause)).await?,
         Err(_) if !reconciliation.has_new_spec() && context.connect_workers.tolerates_silence(&connect) => {
             Action::requeue(until_next_poll())

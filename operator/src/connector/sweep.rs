@@ -11,14 +11,16 @@ use std::time::Duration;
 use futures::future::join_all;
 use k8s_openapi::api::core::v1::ObjectReference;
 use k8s_openapi::jiff::Timestamp;
-use kube::api::{Api, ListParams};
+use kube::api::{Api, ListParams, ObjectMeta};
 use kube::runtime::events::EventType;
 use kube::{Resource, ResourceExt};
+use odradek_crds::connector::ConnectRef;
 use odradek_crds::{Connect, Connector, Kind};
 use odradek_plan::connector::owner;
 use odradek_plan::connector::requests::Request;
 use odradek_plan::connector::workers::Summary;
 use odradek_plan::summary::DELETION_FAILED;
+use serde::Deserialize;
 use tokio::task::{AbortHandle, JoinSet};
 use tracing::{info, warn};
 
@@ -32,6 +34,27 @@ const POLL_INTERVAL_MS: u64 = 10_000;
 const MAX_DELETIONS: usize = 32;
 /// Page size for listing Connectors. A page of ordinary ones takes less than 2 MiB of the budget of their namespace.
 const CONNECTORS_AT_ONCE: u32 = 50;
+
+/// The names in a Connector. Even a resource that is too large keeps them, so it does not hold up the deletion of others.
+#[derive(Clone, Deserialize)]
+struct ConnectorNames {
+    metadata: ObjectMeta,
+    spec: SpecNames,
+}
+
+#[derive(Clone, Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct SpecNames {
+    connect_ref: ConnectRef,
+    connector_name: Option<String>,
+}
+
+impl ConnectorNames {
+    fn refers_to(&self, connect: &str, connector: &str) -> bool {
+        let name = self.spec.connector_name.as_deref().or(self.metadata.name.as_deref());
+        self.spec.connect_ref.name == connect && name == Some(connector)
+    }
+}
 
 /// The time until the next regular poll. It ends at the same moment for all callers, so that they share the poll.
 pub(super) fn until_next_poll() -> Duration {
@@ -63,7 +86,9 @@ pub(crate) async fn run(namespace: Option<String>, context: Arc<Context>) {
 
 async fn sweep(connect: &Connect, context: &Context) -> Result<(), CallError> {
     // The statuses say why the workers do not respond.
-    let Ok(poll) = context.connect_workers.poll(connect, &context.client).await? else { return Ok(()) };
+    let Ok(poll) = context.connect_workers.poll(connect, &context.client, context.planted).await? else {
+        return Ok(());
+    };
     let resources = context.connectors.select(|resource| owner::belongs_to(resource, connect));
     let named: BTreeSet<&str> = resources.iter().map(|resource| resource.connector_name()).collect();
     let unnamed = poll.connectors.keys().filter(|name| !named.contains(name.as_str())).cloned();
@@ -75,7 +100,7 @@ async fn sweep(connect: &Connect, context: &Context) -> Result<(), CallError> {
     if orphans.is_empty() {
         return Ok(());
     }
-    // The caches may lag. The list fails if a resource cannot be deserialized, which might name any connector.
+    // The caches may lag. The list fails if the names in a resource cannot be read, since they might refer to any connector.
     let (name, namespace) = (connect.name_any(), connect.namespace().unwrap_or_default());
     let connects: Api<Connect> = Api::namespaced(context.client.clone(), &namespace);
     let live = with_timeout(format!("get Connect {name}"), connects.get_opt(&name)).await?;
@@ -84,8 +109,8 @@ async fn sweep(connect: &Connect, context: &Context) -> Result<(), CallError> {
     let mut params = ListParams::default().limit(CONNECTORS_AT_ONCE);
     loop {
         let reader = context.connect_workers.reader(connect, &context.client);
-        let page = reader.list::<Connector>(&params).await?;
-        orphans.retain(|name| !page.iter().any(|of| owner::belongs_to(of, &live) && of.connector_name() == name));
+        let page = reader.list_as::<Connector, ConnectorNames>(&params).await?;
+        orphans.retain(|connector| !page.iter().any(|resource| resource.refers_to(&name, connector)));
         let Some(token) = page.metadata.continue_.filter(|token| !token.is_empty()) else { break };
         params.continue_token = Some(token);
     }

@@ -98,6 +98,7 @@ async fn run(client: &Client, history: &History, bug: Option<PlantedBug>) -> Out
         for (number, action) in history.actions.iter().chain([&Action::Settle]).enumerate() {
             world.perform(action).await.with_context(|| format!("action {number}, {action:?}"))?;
         }
+        world.check_slow_worker().await?;
         world.check_leaks()
     })
     .await;

@@ -79,8 +79,9 @@ pub fn check_existing(resource: &Connector, observed: &ObservedConnector) -> Res
     let name = resource.connector_name();
     if observed.info.is_none() {
         let message = format!(
-            "the settings of all connectors together are too large, and the operator could not read the settings of \
-             connector {name} separately; shorten spec.config of the largest Connectors, or delete them"
+            "the settings of all connectors together are too large or arrive too slowly, and the operator could not read \
+             the settings of connector {name} separately; shorten spec.config of the largest Connectors, delete them, or \
+             give the workers more CPU"
         );
         return Err(PhaseFailure { reason: "SettingsUnreadable", message, stalled: false });
     }

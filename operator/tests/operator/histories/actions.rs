@@ -180,6 +180,8 @@ pub(super) enum Attack {
     OddPlacement,
     /// Writes all of `extremes::LONGEST`, and keeps the operator busy with them while another team creates a Topic.
     LongestValues,
+    /// Runs a Connect whose worker never sends some statuses, and changes its Connectors. The end of the history checks them.
+    SlowWorker,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq)]

@@ -17,7 +17,7 @@ use super::resources::{CLUSTER, CONNECT, HOSTILE, items, text};
 /// Stand for values that are too expensive to keep as trees. [`send`] replaces them.
 pub(super) const DEEP: &str = "@deep@";
 pub(super) const LONG: &str = "@long@";
-const WIDE: &str = "@wide@";
+pub(super) const WIDE: &str = "@wide@";
 
 /// Valid in Kubernetes, but beyond the range of the operator's library.
 const LAST_SECOND: &str = "9999-12-31T23:59:59Z";

@@ -88,6 +88,10 @@ pub(super) fn generate(seed: u64, steps: usize) -> History {
     if generator.has(Feature::Hostile) {
         // First, since it needs healthy brokers. Its resources stay for the whole history.
         generator.actions.insert(0, Action::Attack(Attack::LongestValues));
+        if seed % 6 == 3 {
+            // Early, so that its timeouts pass during the other actions.
+            generator.actions.insert(1, Action::Attack(Attack::SlowWorker));
+        }
     }
     History { features: generator.features, actions: generator.actions }
 }

@@ -47,7 +47,7 @@ const fn home(edit: ClusterEdit) -> Action {
     Action::EditCluster(Namespace::Home, edit)
 }
 
-pub(super) const SEARCHES: [Search; 16] = [
+pub(super) const SEARCHES: [Search; 17] = [
     // After its next start, the operator no longer sees the tenant's resources.
     search(PlantedBug::ObjectsParsedTogether, "Outdated", |actions| {
         let [earlier @ .., Action::Create(slot, _) | Action::Edit(slot, Edit::Change(_) | Edit::Pause)] = actions
@@ -116,5 +116,8 @@ pub(super) const SEARCHES: [Search; 16] = [
     }),
     search(PlantedBug::LongSettingSent, "the Topic of another team", |actions| {
         matches!(actions, [.., Action::Attack(Attack::LongestValues)])
+    }),
+    search(PlantedBug::SlowListFailsPoll, "the Connect with a slow worker", |actions| {
+        matches!(actions, [.., Action::Attack(Attack::SlowWorker)])
     }),
 ];

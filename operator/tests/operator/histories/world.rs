@@ -8,6 +8,7 @@ mod connect;
 mod earlier_states;
 mod longest_values;
 mod maintenance;
+mod slow_worker;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -20,6 +21,7 @@ use serde_json::{Value, json};
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
+use self::slow_worker::SlowWorker;
 use super::actions::{self, Action, Cascade, ClusterEdit, ConnectAction, Edit, Spec};
 use super::checks::connect::Deliveries;
 use super::checks::{Expectations, services};
@@ -50,6 +52,7 @@ pub(super) struct World {
     expected: BTreeMap<Namespace, Expectations>,
     deliveries: Deliveries,
     leaks: Leaks,
+    slow_worker: Option<SlowWorker>,
     /// Makes passwords, requests and configs differ from all earlier ones.
     counter: u64,
     /// Number of actions that have really arrived during a reconciliation.
@@ -66,6 +69,7 @@ impl World {
             expected: BTreeMap::new(),
             deliveries: Deliveries::default(),
             leaks: Leaks::watch(),
+            slow_worker: None,
             counter: 0,
             races: 0,
         }

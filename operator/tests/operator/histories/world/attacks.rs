@@ -15,7 +15,7 @@ use crate::histories::operator::Effect;
 use crate::histories::resources::{CLUSTER, CONNECT, HOSTILE, Kind, Namespace, ROOT, SINKS, WITHDRAWN, unless_invalid};
 use crate::histories::{extremes, specs};
 
-fn resource(spec: &Value) -> Value {
+pub(super) fn resource(spec: &Value) -> Value {
     json!({"metadata": {"labels": {HOSTILE: ""}}, "spec": spec})
 }
 
@@ -77,6 +77,7 @@ impl World {
                 }
             }
             Attack::LongestValues => Box::pin(self.write_longest_values()).await?,
+            Attack::SlowWorker => Box::pin(self.start_slow_worker()).await?,
             Attack::HideAcl => self.hide_acl(&format!("e-{name}"), user(cluster)).await?,
             Attack::ResistExclusion { is_too_large } => {
                 // This prefix has no limits, which earlier attacks could have used up.
