@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
+use anyhow::Context as _;
 use k8s_openapi::api::core::v1::Secret;
 use kube::api::{Api, ApiResource, DynamicObject};
 use kube::core::DeserializeGuard;
@@ -37,6 +38,9 @@ const DELETIONS_PAUSE: Duration = Duration::from_millis(200);
 /// Maximum number of revocations for one namespace in one pass, and of unreadable Users that it checks. The next pass begins
 /// within a second, so the deletion of many Users does not delay the revocations of other namespaces.
 const BATCH: usize = 32;
+/// Time that one pass may lose to failures before it gives up. A single timeout exceeds it, so unresponsive brokers do not cost
+/// one timeout for each user.
+const MAX_FAILURE_TIME: Duration = Duration::from_secs(2);
 
 /// The Users of a Cluster with this name, as the API server has them now, and without the names in their statuses that cannot be
 /// trusted. `own` is one of them that the caller has just read; it is the first of the result. The caller holds the lock of the
@@ -183,7 +187,8 @@ pub async fn revoke_after_deletions(context: Arc<Context>) {
 pub async fn revoke_deleted(cluster: &Cluster, context: &Context) {
     let key = ClusterKey { namespace: cluster.namespace().unwrap_or_default(), name: cluster.name_any() };
     if let Err(error) = try_revoke_deleted(cluster, &key, context).await {
-        warn!(cluster = key.name, namespace = key.namespace, %error, "cannot revoke the access of deleted Users");
+        let error = format!("{error:#}");
+        warn!(cluster = key.name, namespace = key.namespace, error, "cannot revoke the access of deleted Users");
     }
 }
 
@@ -192,6 +197,7 @@ async fn try_revoke_deleted(cluster: &Cluster, key: &ClusterKey, context: &Conte
     let mut revoked = Vec::new();
     let result = Box::pin(revoke_batch(cluster, key, &users, &mut revoked, context)).await;
     if !revoked.is_empty() {
+        revoked.sort();
         let note = format!("revoked the access of deleted or excluded Users: {}", revoked.join(", "));
         context.publish_event(&cluster.object_ref(&()), None, EventType::Normal, "Revoked", "Revoke", note).await;
     }
@@ -199,7 +205,8 @@ async fn try_revoke_deleted(cluster: &Cluster, key: &ClusterKey, context: &Conte
     result
 }
 
-/// Revokes up to [`BATCH`] users of each namespace. `revoked` gets their names, even if a later one fails.
+/// Revokes up to [`BATCH`] users of each namespace. `revoked` gets their names. The failure of one user does not
+/// keep the others from being revoked; the first error is returned at the end.
 async fn revoke_batch(
     cluster: &Cluster,
     key: &ClusterKey,
@@ -237,35 +244,61 @@ async fn revoke_batch(
             listed.remove(&username);
         }
     });
-    // Each pass checks a different sample.
-    let (now, mut counts) = (Instant::now(), HashMap::<String, usize>::new());
-    unreadable.sort_by_cached_key(|entry| triggers::hash(&(now, entry)));
+    // Each pass checks a different sample in a different order, so that a slow failure is not always ahead of the same users.
+    let (now, mut counts, mut listed) = (Instant::now(), HashMap::<String, usize>::new(), Vec::from_iter(listed));
+    for entries in [&mut listed, &mut unreadable] {
+        entries.sort_by_cached_key(|entry| triggers::hash(&(now, entry)));
+    }
     let unreadable = unreadable.into_iter().take(BATCH).map(|entry| (entry, true));
+    let (mut result, mut failure_time) = (Ok(()), Duration::ZERO);
     for ((username, namespace), is_unreadable) in listed.into_iter().map(|entry| (entry, false)).chain(unreadable) {
         let count = counts.entry(namespace.clone()).or_default();
         if *count == BATCH {
             context.known_users.deletion.notify_one();
             continue;
         }
-        let name = known_users::resource_name(&username);
-        let _name = users.lock_name(name).await;
+        let _name = users.lock_name(known_users::resource_name(&username)).await;
         if users.namespace_of(&username).as_ref() != Some(&namespace) {
             continue;
         }
-        // A User that the cache lacks has not been reconciled, so the usual deletion needs no call to the API server.
-        if context.users.has_name(name)
-            && Box::pin(keep_if_needed(key, &username, &namespace, is_unreadable, context)).await?
-        {
-            continue;
+        let begun = Instant::now();
+        match Box::pin(revoke_unless_needed(key, &username, &namespace, is_unreadable, context)).await {
+            Ok(false) => {}
+            Ok(true) => {
+                let cause = if is_admitted(&username, &namespace, key, &state) { "deleted" } else { "excluded" };
+                info!(user = username, cluster = key.name, namespace = key.namespace, "revoked access of {cause} User");
+                users.remove(&username);
+                revoked.push(username);
+                *count += 1;
+            }
+            Err(error) => {
+                result = result.and(Err(error).with_context(|| format!("user {username}")));
+                failure_time += begun.elapsed();
+                if failure_time > MAX_FAILURE_TIME {
+                    break;
+                }
+            }
         }
-        revoke(key, &username, &*context.kafka).await?;
-        let cause = if is_admitted(&username, &namespace, key, &state) { "deleted" } else { "excluded" };
-        info!(user = username, cluster = key.name, namespace = key.namespace, "revoked access of {cause} User");
-        users.remove(&username);
-        revoked.push(username.clone());
-        *count += 1;
     }
-    Ok(())
+    result
+}
+
+/// Returns whether the user was revoked. The caller holds the lock of the name.
+async fn revoke_unless_needed(
+    key: &ClusterKey,
+    username: &str,
+    namespace: &str,
+    is_unreadable: bool,
+    context: &Context,
+) -> anyhow::Result<bool> {
+    // A User that the cache lacks has not been reconciled, so the usual deletion needs no call to the API server.
+    if context.users.has_name(known_users::resource_name(username))
+        && Box::pin(keep_if_needed(key, username, namespace, is_unreadable, context)).await?
+    {
+        return Ok(false);
+    }
+    revoke(key, username, &*context.kafka).await?;
+    Ok(true)
 }
 
 /// Returns whether an entry of the list is still needed, from the Cluster and the Users that the API server has now. The caller

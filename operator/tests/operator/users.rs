@@ -57,6 +57,7 @@ async fn users() {
     scenario!(a_paused_user_trusts_a_new_cluster_ca(&test));
     scenario!(a_new_user_waits_until_the_brokers_trust_a_new_clients_ca(&test));
     scenario!(deletion_revokes_the_access(&test));
+    scenario!(a_failed_revocation_holds_up_no_other(&test));
     scenario!(a_list_of_users_with_another_owner_is_not_used(&test));
     scenario!(a_deletion_does_not_wait_for_the_brokers(&test));
     scenario!(a_user_can_be_deleted_after_its_cluster(&test));
@@ -380,6 +381,23 @@ async fn deletion_revokes_the_access(test: &TestEnvironment) {
     test.until_deleted::<User>("changes").await;
     until("the access is revoked", async || in_kafka(test, "changes").is_none().then_some(())).await;
     assert!(in_kafka(test, "shop").is_some());
+}
+
+async fn a_failed_revocation_holds_up_no_other(test: &TestEnvironment) {
+    let names = ["failing-0", "failing-1", "failing-2", "revoked-0", "revoked-1", "revoked-2"];
+    for name in names {
+        test.create::<User>(&scram(name, "")).await;
+        wait(test, name, DONE).await;
+    }
+    test.kafka.fail_users(Some("failing-"));
+    for name in names {
+        test.api::<User>().delete(name, &DeleteParams::default()).await.unwrap();
+    }
+    let remaining = || names.into_iter().filter(|name| in_kafka(test, name).is_some()).collect::<Vec<_>>();
+    until("the other users are revoked", async || (remaining() == names[..3]).then_some(())).await;
+    test.kafka.fail_users(None);
+    revoke_deleted(&test.cluster("c").await, &test.context).await;
+    assert_eq!(remaining(), [""; 0]);
 }
 
 async fn a_list_of_users_with_another_owner_is_not_used(test: &TestEnvironment) {

@@ -34,6 +34,8 @@ struct FakeState {
     findings: HashMap<ClusterKey, BrokerFindings>,
     users: HashMap<(ClusterKey, String), users::FakeUser>,
     drops_passwords: bool,
+    /// The prefix of the users that cannot be described.
+    oversized_users: Option<&'static str>,
     groups: HashMap<(ClusterKey, String), groups::FakeGroup>,
     creations: u32,
     deletions: u32,

@@ -37,6 +37,11 @@ impl FakeKafka {
         self.state.lock().unwrap().drops_passwords = drops;
     }
 
+    /// Lets the requests that describe a user with this prefix fail.
+    pub(crate) fn fail_users(&self, prefix: Option<&'static str>) {
+        self.state.lock().unwrap().oversized_users = prefix;
+    }
+
     pub(crate) fn put_user(&self, namespace: &str, cluster: &str, name: &str, user: FakeUser) {
         self.state.lock().unwrap().users.insert((key(namespace, cluster), name.into()), user);
     }
@@ -45,6 +50,9 @@ impl FakeKafka {
 impl KafkaUsers for FakeKafka {
     fn user<'a>(&'a self, cluster: &'a ClusterKey, name: &'a str) -> KafkaFuture<'a, UserView> {
         Box::pin(async move {
+            if self.state.lock().unwrap().oversized_users.is_some_and(|prefix| name.starts_with(prefix)) {
+                return Err(KafkaError::TooLarge("the response is too large".into()));
+            }
             self.reached(cluster, |state| {
                 let user = state.users.get(&(cluster.clone(), name.to_owned())).cloned().unwrap_or_default();
                 UserView {
