@@ -85,6 +85,7 @@ SIMULATIONS = [
         "queues": histories("QUEUE_SEEDS", "queues::", 20, FOUR_SLICES),
         "tiered": histories("TIERED_SEEDS", "tiered::", 20, TWO_SLICES),
         "backups": histories("BACKUP_SEEDS", "backups::", 20, TWO_SLICES),
+        "refills": histories("REFILL_SEEDS", "refills::", 2, Seeds(10_000, 1_000)),
         "adoption": histories("ADOPTION_SEEDS", "tiered::a_cluster_on_restored_volumes_has", 2, Seeds(10_000, 100)),
         "slow-consumers": histories("SLOW_CONSUMER_SEEDS", "tiered::a_consumer_with_long_pauses", 2, Seeds(10_000, 100)),
         "switches": histories("SWITCH_SEEDS", "tiered::replicas_that_begin_later", 2, Seeds(10_000, 200)),

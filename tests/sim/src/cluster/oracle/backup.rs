@@ -221,8 +221,11 @@ impl ClusterHistory {
             let name = topic.name.as_str();
             let has_transactions =
                 [TRANSACTIONAL, TRANSACTIONS_TOPIC, OFFSETS_TOPIC].contains(&name) || STREAM_TOPICS.contains(&name);
-            self.may_have_lost_offsets |= name == OFFSETS_TOPIC && !topic.always_flushed;
-            self.may_have_lost_transactions |= has_transactions && !topic.always_flushed;
+            // An fsync of each batch protects records from a loss of power, but not from damage or a lost volume.
+            let has_lost_log = partition.leader.is_some_and(|leader| earlier.lost_logs.contains(&leader));
+            let may_lack_records = !topic.always_flushed || has_lost_log;
+            self.may_have_lost_offsets |= name == OFFSETS_TOPIC && may_lack_records;
+            self.may_have_lost_transactions |= has_transactions && may_lack_records;
             if let Some(history) = self.partitions.get_mut(&key) {
                 history.unclean_epochs.insert(earlier.leader_epoch + 1);
             }
