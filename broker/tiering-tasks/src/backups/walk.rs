@@ -43,6 +43,7 @@ use crate::{chain, fallback};
 const MAX_LOSSES: usize = 1000;
 
 /// A partition of the source, with the state that leads to its objects.
+#[derive(Clone)]
 pub(crate) struct PartitionChain {
     pub(crate) topic: TopicName,
     pub(crate) key: TopicIdPartition,
@@ -233,7 +234,9 @@ impl<'a> Walk<'a> {
             Err(_) if is_backup => (*old, partition.end()),
             Ok(None) | Err(_) => (*old, old.tiered_end()),
         };
-        let mut run = self.visit_chain(partition, old.log_start.0..copied_end, old.log_start.0).await?;
+        let whole = (rewritten.is_err() && !is_backup).then(|| PartitionChain { cut: None, ..partition.clone() });
+        let copied = whole.as_ref().unwrap_or(partition);
+        let mut run = self.visit_chain(copied, old.log_start.0..copied_end, old.log_start.0).await?;
         match rewritten {
             Ok(Some(rewritten)) => {
                 run.push(rewritten.first);

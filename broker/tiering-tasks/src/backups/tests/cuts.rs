@@ -3,6 +3,7 @@
 use odradek_log::AbortedTransaction;
 use odradek_model::{ProducerIdAndEpoch, TransactionVersion};
 use odradek_records::{Batches, TransactionMarker};
+use odradek_tiering::substitute::{SUBSTITUTE_EPOCH, substitute_id};
 
 use super::*;
 
@@ -144,4 +145,25 @@ async fn a_restore_takes_the_last_cut_unless_the_choice_names_a_time_or_the_newe
     assert_eq!(chosen(None, Some(199), false).await, Ok((2, Some(RECOVERY_POINT_MS), 25)));
     let too_early = chosen(None, Some(76), false).await.unwrap_err();
     assert!(too_early.ends_with("its oldest moment is 1970-01-01T00:00:00.077Z, in snapshot 1"), "{too_early}");
+}
+
+#[tokio::test]
+async fn a_substitute_that_reaches_into_an_open_transaction_is_rewritten_instead_of_copied() {
+    let source = source_with_cut(PHASES[1], 25);
+    let (bucket, second) = (source.bucket("old"), source.entries[1]);
+    let state = chain::read_footer(&bucket, source.key, second.name, second.size).await.unwrap().state;
+    let id = substitute_id(&second.name, 100);
+    let name = ObjectName { base: 0, leader_epoch: SUBSTITUTE_EPOCH, id, previous: 0, ..second.name };
+    let mut builder = ObjectBuilder::new(200, 0);
+    builder.push(&(0..20).flat_map(transactional_batch).collect::<Vec<_>>()).unwrap();
+    let (object, _) = builder.finish(source.key, name, &ObjectList::new(3), state, 0).unwrap();
+    source.store.insert(&format!("old/{}", object_key(source.key, &name)), object);
+    source.store.remove(&source.path("old", 0));
+
+    let (state, losses) = restore(&source).await;
+    assert_eq!(losses, []);
+    assert!(!source.store.objects().keys().any(|key| key.starts_with("new/") && key.contains("substitutes")));
+    let (offsets, aborted) = read_chain(&source, &state).await;
+    assert_eq!(offsets, (5..25).collect::<Vec<_>>());
+    assert!(aborted.iter().all(|listed| listed.len() == 1), "{aborted:?}");
 }

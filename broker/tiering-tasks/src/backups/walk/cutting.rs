@@ -10,6 +10,7 @@ use odradek_tiering::keys::object_key;
 use odradek_tiering::shortening::{ChainEnd, SourceObject};
 use odradek_tiering::{ObjectList, PlantedBug};
 
+use super::unreadable::list_names;
 use super::{PartitionChain, Walk};
 use crate::bucket::RemoteError;
 use crate::chain;
@@ -35,7 +36,9 @@ impl Walk<'_> {
         if is_backup && end == old.tiered_end() {
             return Ok(None);
         }
-        let first = self.entry_at(partition, if is_backup { end - 1 } else { stable.min(end - 1) }).await?;
+        let from =
+            if is_backup { end - 1 } else { self.first_offset_to_rewrite(partition, stable).await?.min(end - 1) };
+        let first = self.entry_at(partition, from).await?;
         let last = self.entry_at(partition, end - 1).await?;
         // Two sources and one result are in memory at a time.
         let permits = first.size.max(last.size).saturating_mul(3).min(u64::from(self.memory_bytes)) as u32;
@@ -68,6 +71,15 @@ impl Walk<'_> {
             objects.oldest = first;
         }
         Ok(Some(RewrittenEnd { first, state: BucketState { objects: Some(objects), ..*old } }))
+    }
+
+    /// The last stable offset of a tiered partition, or the base of a substitute that reaches beyond it. The footer of that substitute
+    /// has the source's outcomes of the open transactions, so the target must get its records by a rewrite instead of a copy.
+    async fn first_offset_to_rewrite(&self, partition: &PartitionChain, stable: Offset) -> Result<Offset, RemoteError> {
+        let (state, names) = (&partition.state, list_names(self.source, partition, stable..stable + 1).await?);
+        let bases =
+            names.iter().filter(|name| name.end <= state.tiered_end()).map(|name| name.base.max(state.log_start.0));
+        Ok(bases.fold(stable, Offset::min))
     }
 
     /// The state that makes the download of a backup abort the transactions which are open at the cut.

@@ -138,6 +138,8 @@ impl Walk<'_> {
             }
             if let Some(entry) = found
                 && found != last_copied
+                // Beyond this offset, the target has other outcomes of transactions, or other records.
+                && partition.cut.is_none_or(|cut| entry.name.end <= cut.stable)
                 && chain::if_readable(Box::pin(self.check_and_copy(partition, &entry)).await)?.is_some()
             {
                 self.count_object(&entry);
