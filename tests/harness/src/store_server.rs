@@ -6,7 +6,7 @@ use crate::http::{self, Response};
 use crate::ports;
 use crate::process::{Process, launched_by};
 use crate::test_folder::TestFolder;
-use crate::wait::TIMEOUT;
+use crate::wait::{TIMEOUT, eventually};
 use anyhow::{Context, Result, ensure};
 use aws_lc_rs::{aead, digest, hmac, pbkdf2};
 use base64::prelude::{BASE64_STANDARD, Engine as _};
@@ -151,7 +151,10 @@ impl StoreServer {
     /// 20 letters or digits, and the secret key 8 to 40 characters.
     pub fn set_user(&self, access_key: &str, secret_key: &str) -> Result<()> {
         let user = encrypt_for_minio(json!({"secretKey": secret_key, "status": "enabled"}).to_string().into_bytes())?;
-        self.api.s3("PUT", "/minio/admin/v3/add-user", &format!("accessKey={access_key}"), &user)?;
+        // MinIO serves its buckets a moment before it has loaded its users, and responds with status 503 until then.
+        eventually(TIMEOUT, || {
+            self.api.s3("PUT", "/minio/admin/v3/add-user", &format!("accessKey={access_key}"), &user)
+        })?;
         let policy = format!("isGroup=false&policyName=readwrite&userOrGroup={access_key}");
         self.api.s3("PUT", "/minio/admin/v3/set-user-or-group-policy", &policy, &[]).map(drop)
     }
