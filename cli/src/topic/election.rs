@@ -20,7 +20,7 @@ pub(super) struct Arguments {
     /// Topics, or some of their partitions. Partitions that have a leader are left alone.
     #[arg(value_name = "TOPIC[:PARTITION,...]")]
     topics: Vec<Selection>,
-    /// Select all partitions without a leader, including those of internal topics.
+    /// Select all partitions without a leader, including the partitions of internal topics.
     #[arg(long)]
     all: bool,
     /// Only print what would be lost.

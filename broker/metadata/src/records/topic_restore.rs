@@ -26,7 +26,7 @@ pub struct TopicRestoreRecord {
     /// The time of the upload that belongs to each end.
     #[prost(sfixed64, repeated, tag = "8")]
     pub uploaded_ms: Vec<i64>,
-    /// The user who has asked for the restore. `None` stands for the common account.
+    /// The name of the user that requested the restore. `None` stands for the common account.
     #[prost(string, optional, tag = "9")]
     pub client: Option<String>,
     #[prost(bool, tag = "10")]

@@ -25,7 +25,7 @@ use crate::edits::edit_text;
 
 const PLAN: SnapshotName = SnapshotName { number: 1, id: 1 };
 const KEPT_ID: TopicId = TopicId(Uuid::from_bytes([3; 16]));
-/// The user who has created the kept topic, and who sends the requests.
+/// The account that owns the kept topic and sends the requests.
 const OWNER: &str = "owner";
 /// Each of these is accepted by a cluster with the [`backup_records`].
 const REQUESTS: [(&str, &str); 5] = [
