@@ -99,7 +99,9 @@ async fn the_report_names_only_topics_that_the_client_may_describe() {
     assert_eq!(created.topics[0].error_code, 0);
     tiered.set(ConfigResourceType::Broker, "", &[(RESTORE_TOPIC, format!("t new {NEW_ID}").as_str())]).await;
     for topic in ["t", "new", "excluded"] {
-        let visible = tiered.until_backup(|report| report.topic_restore.ends == [2]).await;
+        // Like any new topic, the restored one is unprotected until a cut contains it.
+        let visible =
+            tiered.until_backup(|report| report.topic_restore.ends == [2] && report.unprotected_count == 1).await;
         assert_eq!((&*visible.topic_restore.name, visible.deleted.len(), visible.unprotected.len()), ("new", 1, 1));
         create_acls(&tiered, vec![acl(DENY, DESCRIBE, topic)]).await;
         let report =
