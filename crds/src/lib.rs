@@ -63,7 +63,7 @@ pub const VERSION: &str = "v1alpha1";
 /// What happens to the data when the resource is deleted.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub enum DeletionPolicy {
-    /// Keep the data. A new resource with the same name adopts it.
+    /// Keep the data. A new resource with the same name uses it again.
     #[default]
     Retain,
     /// Delete the data.

@@ -29,9 +29,11 @@ pub const REST_PROXY_LABEL: &str = "odradek.dev/rest-proxy";
 pub const CONNECT_LABEL: &str = "odradek.dev/connect";
 /// Label of a Topic or Group that has lost a conflict. Unlike the status, it survives a restore from a backup.
 pub const CONFLICT_LABEL: &str = "odradek.dev/conflict";
-/// Annotation that confirms a takeover with the value `true`. A Connector needs it for a connector that the operator has not created,
-/// and a Topic in a conflict needs it for settings that could delete records.
-pub const ADOPT_ANNOTATION: &str = "odradek.dev/adopt";
+/// Annotation of a Connector. With `true`, it takes over a connector that the operator has not created.
+pub const TAKE_OVER_ANNOTATION: &str = "odradek.dev/take-over";
+/// Annotation of a Topic or Cluster that confirms one change which could delete records. Its value is the code in the
+/// message of `Stalled/WouldDeleteRecords`.
+pub const CONFIRM_DELETION_ANNOTATION: &str = "odradek.dev/confirm-deletion";
 /// Label with the broker id; on a PersistentVolumeClaim also an annotation.
 pub const BROKER_ID: &str = "odradek.dev/broker-id";
 /// Annotation with the Kafka cluster id: of a PersistentVolumeClaim that of its data, and of all objects of a Cluster. By
@@ -72,9 +74,9 @@ pub const REPLACE_CLIENTS_CA_ANNOTATION: &str = "odradek.dev/replace-clients-ca"
 pub const REBALANCE_ANNOTATION: &str = "odradek.dev/rebalance";
 /// Annotation of a Cluster with the id of a broker whose volume is given up, even if it held the only copy of records.
 pub const RELEASE_VOLUME_ANNOTATION: &str = "odradek.dev/release-volume";
-/// Annotation of a Cluster that adopts volumes whose claims have no cluster id, as in a new Kubernetes cluster. Its value is
+/// Annotation of a Cluster that reuses volumes whose claims have no cluster id, as in a new Kubernetes cluster. Its value is
 /// that id, or `true`: then the operator reads it from the first volume.
-pub const ADOPT_VOLUMES_ANNOTATION: &str = "odradek.dev/adopt-volumes";
+pub const REUSE_VOLUMES_ANNOTATION: &str = "odradek.dev/reuse-volumes";
 /// Annotation of a PersistentVolumeClaim that is younger than its StatefulSet: its own uid. A restored copy has another one.
 pub const CLAIM_UID_ANNOTATION: &str = "odradek.dev/claim-uid";
 /// Annotation of a PersistentVolumeClaim that the operator has created: `<uid of the Cluster>/<uid of the claim>`. A

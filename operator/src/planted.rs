@@ -13,7 +13,7 @@ pub enum PlantedBug {
     ListenerChosenAgain,
     /// The User of a Connect has ACLs only while the Cluster's spec has authorization.
     WorkerAclsFollowAuthorization,
-    /// An adopted sink gets the consumer group of a new one.
+    /// A sink that is taken over gets the consumer group of a new one.
     SinkGroupReplaced,
     /// A User's status decides which user it has in Kafka.
     UsernameInStatusTrusted,

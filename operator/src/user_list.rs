@@ -46,7 +46,7 @@ async fn read_first(
         users.add_read(BTreeMap::new());
         return Ok(None);
     };
-    let Err(error) = known_users::check_type(&live) else { return Ok(Some(adopt(users, live))) };
+    let Err(error) = known_users::check_type(&live) else { return Ok(Some(take_over(users, live))) };
     let failure = PhaseFailure::from(&error);
     warn!(cluster = key.name, namespace = key.namespace, %error, "ignoring the list of known users");
     let (about, related) = (cluster.object_ref(&()), Some(live.object_ref(&())));
@@ -55,7 +55,7 @@ async fn read_first(
     Ok(None)
 }
 
-fn adopt(users: &ClusterUsers, live: Secret) -> ObjectMeta {
+fn take_over(users: &ClusterUsers, live: Secret) -> ObjectMeta {
     users.add_read(known_users::listed(&live));
     if let Some(found) = known_users::signing_key(&live) {
         users.signing_key.get_or_init(|| found);
@@ -100,7 +100,7 @@ async fn read_again(
 ) -> Result<Option<ObjectMeta>, ApplyError> {
     if let Some(live) = get(&names::known_users(&key.name), key, context).await? {
         known_users::check_type(&live)?;
-        return Ok(Some(adopt(users, live)));
+        return Ok(Some(take_over(users, live)));
     }
     let cluster = live_cluster::find(key, context).await?;
     Ok(cluster.as_ref().filter(|cluster| cluster.metadata.deletion_timestamp.is_none()).map(known_users::metadata))

@@ -86,7 +86,7 @@ pub(crate) async fn records_outlive_the_kubernetes_cluster(cluster: &Cluster) ->
     commands.run(RESTORE, 1).await?;
     let stalled = product::wait_for_condition(cluster, namespace, KIND, NAME, "Stalled", "True").await?;
     let (_, reason, message) = product::condition(&stalled, "Stalled").context("no condition")?;
-    ensure!(reason == "VolumesFound" && message.contains("odradek.dev/adopt-volumes=true"), "{reason}: {message}");
+    ensure!(reason == "VolumesFound" && message.contains("odradek.dev/reuse-volumes=true"), "{reason}: {message}");
     commands.run(RESTORE, 2).await?;
     check(&[(TOPIC, &first), (SECOND_TOPIC, &second)]).await?;
     println!("  without one, recovered after {:.1} s", begun.elapsed().as_secs_f64());

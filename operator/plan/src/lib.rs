@@ -13,6 +13,7 @@ pub mod balancing;
 pub mod certificates;
 pub mod cluster;
 pub mod conditions;
+mod confirmation;
 pub mod connect;
 pub mod connector;
 pub mod failure;

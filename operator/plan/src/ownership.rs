@@ -60,9 +60,9 @@ pub enum OwnershipError {
     },
 }
 
-/// Whether a person has confirmed that the resource may take over its topic or connector.
-pub(crate) fn may_adopt(resource: &impl Resource) -> bool {
-    resource.annotations().get(names::ADOPT_ANNOTATION).is_some_and(|value| value == "true")
+/// Whether a person has confirmed that the resource may take over its connector.
+pub(crate) fn may_take_over(resource: &impl Resource) -> bool {
+    resource.annotations().get(names::TAKE_OVER_ANNOTATION).is_some_and(|value| value == "true")
 }
 
 /// Whether the owner with this uid controls the object.
@@ -70,7 +70,7 @@ pub fn is_controlled_by(object: &impl Resource, owner: Option<&str>) -> bool {
     controller(object).is_some_and(|reference| Some(reference.uid.as_str()) == owner)
 }
 
-/// Whether the object has no controller, but names a Kafka cluster. The Cluster with that id adopts it.
+/// Whether the object has no controller, but names a Kafka cluster. The Cluster with that id takes it over.
 pub fn is_orphan(object: &impl Resource) -> bool {
     controller(object).is_none() && object.annotations().contains_key(names::CLUSTER_ID_ANNOTATION)
 }

@@ -118,7 +118,7 @@ async fn delete_data(
     if wait.is_none() {
         release_lease(cluster, namespace, name, context).await?;
         super::certificates::release_authorities(cluster, context).await?;
-        // A Cluster without an id has not adopted the volumes that the list belongs to.
+        // A Cluster without an id has not reused the volumes that the list belongs to.
         if cluster.status.as_ref().is_some_and(|status| status.cluster_id.is_some()) {
             Box::pin(user_list::delete(&super::key(cluster), context)).await?;
         }

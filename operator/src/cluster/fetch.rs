@@ -90,7 +90,7 @@ pub async fn fetch(cluster: &Cluster, client: &Client) -> Result<ObservedCluster
             Err(error) => observed.routes.unavailable = Some(Obstacle::of_list(error.code(), &error.to_string())),
         }
     }
-    volume::adopt(cluster, &mut observed);
+    volume::reuse(cluster, &mut observed);
     let label = validate::zone_label(cluster);
     observed.found_zones = stream::iter(brokers::zones_to_find(cluster, &observed))
         .map(|(id, source)| {
@@ -166,7 +166,7 @@ impl Source<'_> {
     }
 }
 
-/// The objects whose controller is this Cluster, and those that it may adopt, which each write checks.
+/// The objects whose controller is this Cluster, and those that it may take over, which each write checks.
 fn owned_by<K: Resource>(cluster: &Cluster, objects: Vec<K>) -> impl Iterator<Item = K> {
     let uid = cluster.uid();
     objects.into_iter().filter(move |object| is_controlled_by(object, uid.as_deref()) || is_orphan(object))

@@ -81,8 +81,8 @@ impl Writer<'_> {
             failures.extend(role.err().into_iter().chain(binding.err().filter(|error| !is_early(error))));
         }
         // A pod does not start without the Secret. If all brokers run, it exists.
-        let is_adopted = observed.stateful_sets.values().any(is_orphan);
-        if is_adopted || brokers.iter().any(|broker| broker.pod < PodState::Started) {
+        let is_taken_over = observed.stateful_sets.values().any(is_orphan);
+        if is_taken_over || brokers.iter().any(|broker| broker.pod < PodState::Started) {
             failures.extend(self.create_secret().await.err());
         }
         failures.iter().map(phase_failure).reduce(PhaseFailure::and)
@@ -216,13 +216,13 @@ impl Writer<'_> {
                 self.publish_write("Created", &secret).await;
                 Ok(())
             }
-            Err(error) if error.is_conflict() => self.adopt_secret(&secrets, &secret).await,
+            Err(error) if error.is_conflict() => self.take_over_secret(&secrets, &secret).await,
             Err(error) => Err(error.into()),
         }
     }
 
     /// Makes the Cluster the owner of a Secret that was restored, so that it is deleted with the Cluster.
-    async fn adopt_secret(&self, secrets: &Api<Secret>, desired: &Secret) -> Result<(), ApplyError> {
+    async fn take_over_secret(&self, secrets: &Api<Secret>, desired: &Secret) -> Result<(), ApplyError> {
         let name = desired.name_any();
         let live = with_timeout(format!("get Secret {name}"), secrets.get_metadata(&name)).await?;
         if !live.owner_references().is_empty() {

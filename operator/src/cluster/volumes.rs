@@ -27,7 +27,7 @@ use crate::context::Context;
 use crate::planted::PlantedBug;
 
 /// Starts a pod that reads to which Kafka cluster the volumes belong, if only they know. Deletes it once that is known.
-/// Returns what the adoption of the volumes waits for.
+/// Returns what the reuse of the volumes waits for.
 pub(super) async fn identify(writer: &Writer<'_>, observed: &ObservedCluster) -> Option<PhaseFailure> {
     let pods: Api<Pod> = Api::namespaced(writer.context.client.clone(), &writer.valid.namespace);
     match (&writer.valid.volume_to_read, &observed.volume_reader) {

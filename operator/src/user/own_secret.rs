@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Reads, adopts and deletes the Secret of a User. Secrets are read only by name.
+//! Reads, takes over and deletes the Secret of a User. Secrets are read only by name.
 
 use k8s_openapi::api::core::v1::Secret;
 use kube::api::{Api, DeleteParams, Patch, PatchParams, Preconditions};
@@ -16,7 +16,7 @@ use crate::calls::{CallError, with_timeout};
 use crate::context::Context;
 use crate::planted::PlantedBug;
 
-/// The User's own Secret. Refuses one of another owner, and adopts one that was restored without its owner.
+/// The User's own Secret. Refuses one of another owner, and takes over one that was restored without its owner.
 pub(super) async fn read(user: &User, context: &Context) -> Result<Option<Secret>, UserOutcome> {
     let namespace = user.namespace().unwrap_or_default();
     let mut present = get(&namespace, &user.name_any(), context).await?;

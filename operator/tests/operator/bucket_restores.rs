@@ -15,7 +15,9 @@ use serde_json::{Value, json};
 
 use crate::scenario::scenario;
 use crate::support::nodes::{self, Fault};
-use crate::support::{TestEnvironment, cluster_condition, small_cluster, start_api_server, until};
+use crate::support::{
+    TestEnvironment, cluster_condition, deletion_confirmation, small_cluster, start_api_server, until,
+};
 use crate::topics::{self, topic};
 use crate::users::{self, DONE, in_kafka, password, scram};
 
@@ -28,8 +30,8 @@ async fn bucket_restores() {
 
     let controllers =
         tokio::spawn(controllers::run(Scope::Namespace(test.namespace.clone()), Arc::clone(&test.context)));
-    scenario!(a_topic_adopts_and_deletes_nothing(&test));
-    scenario!(users_adopt_and_revoke_nothing(&test));
+    scenario!(a_topic_takes_over_and_deletes_nothing(&test));
+    scenario!(users_take_over_and_revoke_nothing(&test));
     controllers.abort();
 }
 
@@ -95,7 +97,7 @@ async fn a_correction_replaces_all_pods_and_the_end_replaces_none(test: &TestEnv
     .await;
     test.reconcile("c").await;
     assert!(!has_settings());
-    let confirmation = Patch::Merge(json!({"metadata": {"annotations": {names::ADOPT_ANNOTATION: "true"}}}));
+    let confirmation = Patch::Merge(deletion_confirmation(&test.cluster("c").await.status.unwrap().conditions));
     test.api::<Cluster>().patch("c", &PatchParams::default(), &confirmation).await.unwrap();
     until("the Cluster is ready", async || {
         test.reconcile("c").await;
@@ -108,7 +110,7 @@ async fn a_correction_replaces_all_pods_and_the_end_replaces_none(test: &TestEnv
     assert_eq!(pods.iter().filter_map(ResourceExt::uid).collect::<BTreeSet<_>>(), corrected);
 }
 
-async fn a_topic_adopts_and_deletes_nothing(test: &TestEnvironment) {
+async fn a_topic_takes_over_and_deletes_nothing(test: &TestEnvironment) {
     let (kafka, namespace) = (&test.kafka, &test.namespace);
     let edit = async |patch: Value| {
         test.api::<Topic>().patch("orders", &PatchParams::default(), &Patch::Merge(patch)).await.unwrap();
@@ -147,7 +149,7 @@ async fn a_topic_adopts_and_deletes_nothing(test: &TestEnvironment) {
     assert_eq!((kafka.topic_of(namespace, "c", "orders"), kafka.creations()), (Some(returned), 0));
 }
 
-async fn users_adopt_and_revoke_nothing(test: &TestEnvironment) {
+async fn users_take_over_and_revoke_nothing(test: &TestEnvironment) {
     let metadata = json!({"name": "saved", "labels": {"app.kubernetes.io/managed-by": odradek_plan::OPERATOR}});
     let secret = json!({"metadata": metadata, "type": "servicebinding.io/kafka", "stringData": {"password": "former"}});
     test.create::<Secret>(&secret.to_string()).await;

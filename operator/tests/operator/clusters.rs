@@ -31,9 +31,9 @@ async fn clusters() {
     let (_plane, client) = start_api_server(ControlPlaneOptions::default().with_garbage_collection()).await;
     scenario!(a_cluster_becomes_ready_and_is_then_not_written_again(TestEnvironment::new(&client, "reached").await));
     scenario!(a_foreign_object_is_not_taken_over(TestEnvironment::new(&client, "foreign").await));
-    scenario!(volumes_without_a_cluster_id_are_adopted_at_request(TestEnvironment::new(&client, "unidentified").await));
-    scenario!(objects_that_have_lost_their_owner_are_adopted(TestEnvironment::new(&client, "orphaned").await));
-    scenario!(deleting_keeps_the_volume_and_creating_again_adopts_it(TestEnvironment::new(&client, "adopted").await));
+    scenario!(volumes_without_a_cluster_id_are_reused_at_request(TestEnvironment::new(&client, "unidentified").await));
+    scenario!(objects_that_have_lost_their_owner_are_taken_over(TestEnvironment::new(&client, "orphaned").await));
+    scenario!(deleting_keeps_the_volume_and_creating_again_reuses_it(TestEnvironment::new(&client, "reused").await));
     scenario!(volumes_of_a_larger_cluster_block_the_reconciliation(TestEnvironment::new(&client, "larger").await));
     scenario!(a_new_configuration_restarts_the_pod_and_removed_fields_are_removed(
         TestEnvironment::new(&client, "rolled").await,
@@ -170,7 +170,7 @@ async fn a_foreign_object_is_not_taken_over(test: TestEnvironment) {
     assert_eq!(cluster_condition(&cluster, "Stalled"), "False/Progressing");
 }
 
-async fn volumes_without_a_cluster_id_are_adopted_at_request(test: TestEnvironment) {
+async fn volumes_without_a_cluster_id_are_reused_at_request(test: TestEnvironment) {
     let claim = "{apiVersion: v1, kind: PersistentVolumeClaim, metadata: {name: data-c-0}, spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 5Gi}}}}";
     let claim = test.create::<PersistentVolumeClaim>(claim).await;
     test.create::<Cluster>(&small_cluster("c")).await;
@@ -181,7 +181,7 @@ async fn volumes_without_a_cluster_id_are_adopted_at_request(test: TestEnvironme
     let after = test.api::<PersistentVolumeClaim>().get("data-c-0").await.unwrap();
     assert_eq!(after.resource_version(), claim.resource_version());
 
-    let annotate = Patch::Merge(json!({"metadata": {"annotations": {names::ADOPT_VOLUMES_ANNOTATION: "true"}}}));
+    let annotate = Patch::Merge(json!({"metadata": {"annotations": {names::REUSE_VOLUMES_ANNOTATION: "true"}}}));
     test.api::<Cluster>().patch("c", &PatchParams::default(), &annotate).await.unwrap();
     assert_eq!(cluster_condition(&test.reconciled("c").await, "Reconciling"), "True/ReadingVolume");
     // What the kubelet reports.
@@ -193,14 +193,14 @@ async fn volumes_without_a_cluster_id_are_adopted_at_request(test: TestEnvironme
     test.api::<Pod>().patch_status(&reader, &PatchParams::default(), &Patch::Merge(&status)).await.unwrap();
     let cluster = test.reconciled("c").await;
     assert_eq!(cluster.status.unwrap().cluster_id.as_deref(), Some("earlier"));
-    let adopted = test.api::<PersistentVolumeClaim>().get("data-c-0").await.unwrap();
-    assert_eq!(adopted.annotations()[names::CLUSTER_ID_ANNOTATION], "earlier");
+    let reused = test.api::<PersistentVolumeClaim>().get("data-c-0").await.unwrap();
+    assert_eq!(reused.annotations()[names::CLUSTER_ID_ANNOTATION], "earlier");
     let config = test.api::<ConfigMap>().get("c-0").await.unwrap().data.unwrap();
     assert!(config["broker.yaml"].contains("clusterId: earlier"), "{config:?}");
     test.until_deleted::<Pod>(&reader).await;
 }
 
-async fn objects_that_have_lost_their_owner_are_adopted(test: TestEnvironment) {
+async fn objects_that_have_lost_their_owner_are_taken_over(test: TestEnvironment) {
     test.create::<Cluster>(&small_cluster("c")).await;
     test.kafka.serve(&test.namespace, "c");
     test.reconcile("c").await;
@@ -217,8 +217,8 @@ async fn objects_that_have_lost_their_owner_are_adopted(test: TestEnvironment) {
     let cluster = test.reconciled("c").await;
     assert_eq!(cluster_condition(&cluster, "Ready"), "True/Reconciled");
     assert_eq!(cluster_condition(&cluster, "CertificatesValid"), "True/Valid");
-    let adopted = test.api::<StatefulSet>().get("c-0").await.unwrap();
-    assert_eq!(adopted.spec.unwrap().template, first.spec.unwrap().template);
+    let taken_over = test.api::<StatefulSet>().get("c-0").await.unwrap();
+    assert_eq!(taken_over.spec.unwrap().template, first.spec.unwrap().template);
     assert_eq!(test.api::<Pod>().get("c-0-0").await.unwrap().uid(), pod.uid());
     let owner = |references: &[OwnerReference]| references.iter().map(|owner| owner.uid.clone()).collect::<Vec<_>>();
     let secrets = test.api::<Secret>().list_metadata(&ListParams::default()).await.unwrap();
@@ -228,7 +228,7 @@ async fn objects_that_have_lost_their_owner_are_adopted(test: TestEnvironment) {
     }
 }
 
-async fn deleting_keeps_the_volume_and_creating_again_adopts_it(test: TestEnvironment) {
+async fn deleting_keeps_the_volume_and_creating_again_reuses_it(test: TestEnvironment) {
     test.create::<Cluster>(&small_cluster("c")).await;
     test.kafka.serve(&test.namespace, "c");
     test.reconcile("c").await;

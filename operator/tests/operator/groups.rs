@@ -38,7 +38,7 @@ async fn groups() {
     install_definitions(&test.client).await;
     scenario!(a_group_waits_for_its_cluster_but_not_for_its_dead_letter_topic(&test));
     scenario!(drift_is_corrected_unless_the_group_is_paused_or_invalid(&test));
-    scenario!(a_restored_group_adopts_only_settings_that_it_lists(&test));
+    scenario!(a_restored_group_takes_over_only_settings_that_it_lists(&test));
     scenario!(a_renamed_resource_keeps_the_group(&test));
     scenario!(a_status_with_another_name_deletes_no_group(&test));
     scenario!(a_deletion_waits_for_a_pause_and_for_members(&test));
@@ -139,7 +139,7 @@ async fn drift_is_corrected_unless_the_group_is_paused_or_invalid(test: &TestEnv
     until_event(test, "InvalidConfig").await;
 }
 
-async fn a_restored_group_adopts_only_settings_that_it_lists(test: &TestEnvironment) {
+async fn a_restored_group_takes_over_only_settings_that_it_lists(test: &TestEnvironment) {
     let config = settings(test, "jobs");
     delete(test, "jobs").await;
     create(test, "jobs", json!({"deletionPolicy": "Delete"}), "Stalled/SettingsNotListed").await;

@@ -122,7 +122,7 @@ async fn no_annotation_prevents_the_status(test: &TestEnvironment) {
     test.create::<PersistentVolumeClaim>(&json!(unidentified).to_string()).await;
     test.create::<Cluster>(&small_cluster("found")).await;
     for annotation in [
-        names::ADOPT_VOLUMES_ANNOTATION,
+        names::REUSE_VOLUMES_ANNOTATION,
         names::REBALANCE_ANNOTATION,
         names::RELEASE_VOLUME_ANNOTATION,
         names::REPLACE_CLIENTS_CA_ANNOTATION,

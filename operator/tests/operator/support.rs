@@ -321,6 +321,13 @@ pub(crate) fn cluster_condition(cluster: &Cluster, type_: &str) -> String {
     format!("{}/{}", condition.status, condition.reason)
 }
 
+/// The patch that sets the annotation at the end of the message of `Stalled/WouldDeleteRecords`.
+pub(crate) fn deletion_confirmation(conditions: &[Condition]) -> serde_json::Value {
+    let message = &condition(conditions, "Stalled").message;
+    let (name, code) = message.rsplit(' ').next().and_then(|last| last.split_once('=')).expect(message);
+    serde_json::json!({"metadata": {"annotations": {name: code}}})
+}
+
 /// `status/reason` of a Topic's condition.
 pub(crate) fn topic_condition(topic: &Topic, type_: &str) -> String {
     let condition = condition(&topic.status.as_ref().unwrap().conditions, type_);

@@ -20,8 +20,8 @@ use serde_json::json;
 
 use crate::scenario::scenario;
 use crate::support::{
-    PATIENCE, TestEnvironment, assert_idle, cluster_condition, condition, key, small_cluster, start_api_server,
-    topic_condition, until, until_all, until_cached,
+    PATIENCE, TestEnvironment, assert_idle, cluster_condition, condition, deletion_confirmation, key, small_cluster,
+    start_api_server, topic_condition, until, until_all, until_cached,
 };
 
 #[tokio::test]
@@ -33,7 +33,7 @@ async fn topics() {
         tokio::spawn(controllers::run(Scope::Namespace(test.namespace.clone()), Arc::clone(&test.context)));
 
     scenario!(a_topic_waits_for_its_cluster_and_is_then_created(&test));
-    scenario!(an_existing_topic_is_adopted(&test));
+    scenario!(an_existing_topic_is_taken_over(&test));
     scenario!(a_topic_follows_the_spec(&test));
     scenario!(a_paused_topic_is_not_changed(&test));
     scenario!(a_typing_error_can_be_corrected_until_the_topic_exists(&test));
@@ -172,7 +172,7 @@ async fn a_topic_waits_for_its_cluster_and_is_then_created(test: &TestEnvironmen
     assert!(ready.finalizers().is_empty(), "Retain needs no finalizer");
 }
 
-async fn an_existing_topic_is_adopted(test: &TestEnvironment) {
+async fn an_existing_topic_is_taken_over(test: &TestEnvironment) {
     let config = settings(&[("retention.ms", "9"), ("segment.ms", "5")]);
     let view = TopicView { id: "found".into(), partitions: 2, replicas: 1, uneven_partitions: 0, config };
     test.kafka.put_topic(&test.namespace, "c", "existing_one", view.clone());
@@ -186,8 +186,8 @@ async fn an_existing_topic_is_adopted(test: &TestEnvironment) {
 
     let listed = json!({"spec": {"config": {"retention.ms": 10, "segment.ms": 5}}});
     test.api::<Topic>().patch("existing", &PatchParams::default(), &Patch::Merge(&listed)).await.unwrap();
-    let adopted = wait(test, "existing", "Ready", "True/Reconciled").await;
-    assert_eq!(adopted.status.unwrap().topic_id.as_deref(), Some("found"));
+    let managed = wait(test, "existing", "Ready", "True/Reconciled").await;
+    assert_eq!(managed.status.unwrap().topic_id.as_deref(), Some("found"));
     let changed = test.kafka.topic_of(&test.namespace, "c", "existing_one").unwrap();
     assert_eq!((changed.partitions, changed.config["retention.ms"].as_str()), (3, "10"));
     assert_eq!(test.kafka.creations(), creations);
@@ -307,13 +307,23 @@ async fn a_restored_loser_deletes_no_records(test: &TestEnvironment) {
             until_labelled("owner").await;
         }
         edit(json!({"spec": {"paused": false}})).await;
-        wait(test, name, "Stalled", "True/WouldDeleteRecords").await;
+        let refused = wait(test, name, "Stalled", "True/WouldDeleteRecords").await;
         // The label keeps the refusal in place without a rival, as the first case shows.
         until_labelled(name).await;
         assert_eq!(retention(), None);
-        edit(json!({"metadata": {"annotations": {names::ADOPT_ANNOTATION: "true"}}})).await;
+        // Neither a takeover nor the confirmation of another value confirms this one.
+        let first = deletion_confirmation(&refused.status.unwrap().conditions);
+        edit(json!({"metadata": {"annotations": {names::TAKE_OVER_ANNOTATION: "true"}}})).await;
+        edit(json!({"metadata": first["metadata"], "spec": {"config": {"retention.ms": 999}}})).await;
+        let second = until("the Topic is refused again", async || {
+            let conditions = topics.get(name).await.unwrap().status?.conditions;
+            condition(&conditions, "Stalled").message.contains("to 999").then(|| deletion_confirmation(&conditions))
+        })
+        .await;
+        assert_eq!(retention(), None);
+        edit(second).await;
         wait(test, name, "Ready", "True/Reconciled").await;
-        assert_eq!(retention().as_deref(), Some("1000"));
+        assert_eq!(retention().as_deref(), Some("999"));
     }
     let view = TopicView { id: "kept".into(), partitions: 1, replicas: 1, ..TopicView::default() };
     test.kafka.put_topic(&test.namespace, "c", "kept", view);

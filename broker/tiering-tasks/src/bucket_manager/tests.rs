@@ -330,7 +330,7 @@ async fn the_prefix_of_a_deleted_topic_is_emptied_despite_an_outage_and_a_late_u
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_restored_cluster_deletes_nothing_until_it_may_adopt_the_bucket() {
+async fn a_restored_cluster_deletes_nothing_until_it_may_take_over_the_bucket() {
     let mut test = Test::new();
     let conflict_id = test.lose_metadata().await;
     test.store.take_deleted();

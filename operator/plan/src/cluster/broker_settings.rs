@@ -94,8 +94,8 @@ impl BrokerSettings {
         changed.chain(removed.map(|name| (name.clone(), None))).collect()
     }
 
-    /// A topic setting whose default would keep fewer records after the [`Self::changes`].
-    pub(super) fn deleting_default(&self, view: &ClusterView) -> Option<&'static str> {
+    /// Names the topic settings whose defaults would keep fewer records after the [`Self::changes`].
+    pub(super) fn deleting_default(&self, view: &ClusterView) -> Option<String> {
         let (mut wanted, changes) = (view.operator_settings.clone(), self.changes(view));
         wanted.retain(|name, _| !changes.contains_key(name));
         wanted.extend(changes.into_iter().filter_map(|(name, value)| Some((name, value?))));
@@ -110,7 +110,8 @@ impl BrokerSettings {
             ("delete.retention.ms", new.delete_retention_ms < old.delete_retention_ms),
             ("min.compaction.lag.ms", new.min_compaction_lag_ms < old.min_compaction_lag_ms),
         ];
-        checks.into_iter().find_map(|(name, deletes)| deletes.then_some(name))
+        let names: Vec<&str> = checks.into_iter().filter_map(|(name, deletes)| deletes.then_some(name)).collect();
+        (!names.is_empty()).then(|| names.join(" and of "))
     }
 
     /// Whether the brokers keep a setting that the spec does not have. A refused key may be its misspelt replacement, and

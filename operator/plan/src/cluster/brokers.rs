@@ -12,7 +12,7 @@ use kube_core::ResourceExt;
 use odradek_crds::{Cluster, names};
 
 use super::lease::POD_UID_ANNOTATION;
-use super::volume::{self, Adoption};
+use super::volume::{self, Reuse};
 use super::{ObservedCluster, pod};
 use crate::failure::ValidationError;
 
@@ -50,7 +50,7 @@ pub fn determine(cluster: &Cluster, observed: &ObservedCluster, own_id: &str) ->
         .collect();
     let is_running = !observed.stateful_sets.is_empty() || !recorded.is_empty();
 
-    // A new cluster must not adopt a claim that is being deleted.
+    // A new cluster must not reuse a claim that is being deleted.
     let usable = || {
         let claims = observed.volume_claims.iter();
         let claims = claims.filter(|(_, claim)| is_running || claim.metadata.deletion_timestamp.is_none());
@@ -69,20 +69,20 @@ pub fn determine(cluster: &Cluster, observed: &ObservedCluster, own_id: &str) ->
         .unwrap_or(own_id);
 
     let mut ids: BTreeSet<i32> = found.iter().filter(|(_, of)| **of == cluster_id).map(|(id, _)| *id).collect();
-    let is_adopted = is_running || cluster_id == own_id || recorded_id == Some(cluster_id);
+    let is_reused = is_running || cluster_id == own_id || recorded_id == Some(cluster_id);
     ids.extend(observed.stateful_sets.keys());
     ids.extend(&recorded);
     let had_volume = ids.iter().copied().filter(|id| observed.stateful_sets.contains_key(id) || recorded.contains(id));
     let mut set =
         BrokerSet { cluster_id: cluster_id.to_owned(), had_volume: had_volume.collect(), ..BrokerSet::default() };
     let wanted = usize::try_from(cluster.spec.replicas).unwrap_or_default();
-    if !is_running && !unidentified.is_empty() && volume::adoption(cluster) == Adoption::Read {
+    if !is_running && !unidentified.is_empty() && volume::requested_reuse(cluster) == Reuse::Read {
         set.unidentified = unidentified.first().copied();
         return set;
     }
     let refusal = if !is_running && !unidentified.is_empty() {
         Some(unidentified_volumes(cluster, &unidentified, &found))
-    } else if is_adopted {
+    } else if is_reused {
         None
     } else if found.values().any(|of| *of != cluster_id) {
         let listed = found.iter().map(|(id, of)| format!("{} ({of})", names::volume_claim(&cluster.name_any(), *id)));
@@ -95,7 +95,7 @@ pub fn determine(cluster: &Cluster, observed: &ObservedCluster, own_id: &str) ->
     } else if ids.len() != wanted {
         let count = ids.len();
         Some(format!(
-            "a previous Cluster with this name left {count} volume(s): {}; set spec.replicas to {count} to adopt them, or \
+            "a previous Cluster with this name left {count} volume(s): {}; set spec.replicas to {count} to reuse them, or \
              choose another name for this Cluster",
             claim_names(cluster, ids.iter())
         ))
@@ -135,7 +135,7 @@ fn unidentified_volumes(cluster: &Cluster, unidentified: &[i32], found: &BTreeMa
          for this Cluster",
         claim_names(cluster, unidentified.iter()),
         cluster.name_any(),
-        names::ADOPT_VOLUMES_ANNOTATION
+        names::REUSE_VOLUMES_ANNOTATION
     )
 }
 

@@ -71,7 +71,7 @@ pub fn of_released_volume(
         || volume::replacement_claim(broker, observed)
             .is_some_and(|uid| of_claim(names::CLAIM_UID_ANNOTATION) != Some(&uid));
     if is_unseen || !observed.stateful_sets.get(&broker).is_some_and(is_new_request) {
-        return Some(Deletion::Keep("the volume was restored or adopted after the request"));
+        return Some(Deletion::Keep("the volume was restored or reused after the request"));
     }
     Some(match observed.pods.get(&broker) {
         Some(live) if pod::is_ready(live) => Deletion::Keep("the broker is ready"),

@@ -45,7 +45,7 @@ pub struct Restore {
     /// What the brokers have to restore; `None` if the spec names no backup, or if the cluster already contains data.
     pub source: Option<RestoreSource>,
     /// Whether the Cluster takes over the Secrets of a former Cluster with its name, although they carry another cluster id.
-    pub adopts_secrets: bool,
+    pub takes_over_secrets: bool,
 }
 
 /// The values of a restore that a broker's configuration file and pod depend on.

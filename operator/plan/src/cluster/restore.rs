@@ -7,17 +7,17 @@
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use k8s_openapi::jiff::Timestamp;
 use odradek_crds::Cluster;
-use odradek_crds::names::ADOPT_ANNOTATION;
 use odradek_crds::tiered_storage::{RestoreFrom, TieredStorage};
+use serde_json::json;
 
 use super::broker_settings::BrokerSettings;
 use super::resolved::{Restore, RestoreSource};
 use super::tiered_storage::quote;
 use super::{ObservedCluster, pod};
 use crate::conditions::{self, ConditionStatus, NewCondition, new_condition};
+use crate::confirmation;
 use crate::failure::{PhaseFailure, WOULD_DELETE_RECORDS};
 use crate::kafka::{ClusterView, RestoreView};
-use crate::ownership::may_adopt;
 
 /// Type of the condition.
 pub const CONDITION: &str = "Restored";
@@ -57,7 +57,7 @@ pub(super) fn resolve(cluster: &Cluster, observed: &ObservedCluster) -> Restore 
     let bucket = cluster.spec.tiered_storage.as_ref().filter(|_| !has_data(cluster, observed));
     let source = bucket.and_then(with_defaults).map(|from| RestoreSource { from, brokers: cluster.spec.replicas });
     // A broker that is added after the restore may also find a saved certificate.
-    Restore { adopts_secrets: source.is_some() || is_from_backup(cluster), source }
+    Restore { takes_over_secrets: source.is_some() || is_from_backup(cluster), source }
 }
 
 fn with_defaults(bucket: &TieredStorage) -> Option<RestoreFrom> {
@@ -79,13 +79,16 @@ fn with_defaults(bucket: &TieredStorage) -> Option<RestoreFrom> {
 /// Why `spec.config` must not replace the restored settings yet. The reason `Done` records that the spec has once agreed with
 /// the backup, or was confirmed, so later changes need no confirmation.
 pub fn settings_refusal(cluster: &Cluster, settings: &BrokerSettings, view: &ClusterView) -> Option<PhaseFailure> {
-    let is_confirmed = may_adopt(cluster) || previous(cluster).is_some_and(|before| before.reason == DONE);
+    let is_confirmed = previous(cluster).is_some_and(|before| before.reason == DONE);
     if is_confirmed || view.restore.is_none() || is_running(view) {
         return None;
     }
+    let backup = view.restore.as_ref().map(|restore| (&restore.source_cluster_id, restore.snapshot));
+    let change = json!([backup, view.operator_settings, settings.accepted()]);
+    let annotation = confirmation::missing_annotation(cluster, &change)?;
     let message = format!(
         "spec.config: the default of {} differs from the backup, and could delete restored records; use the value of \
-         the former Cluster, or confirm the change with the annotation {ADOPT_ANNOTATION}=true",
+         the former Cluster, or accept the loss with the annotation {annotation}",
         settings.deleting_default(view)?
     );
     Some(PhaseFailure { reason: WOULD_DELETE_RECORDS, message, stalled: true })

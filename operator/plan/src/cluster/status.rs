@@ -158,7 +158,7 @@ pub fn status(cluster: &Cluster, valid: &ValidatedCluster, report: &ReconcileRep
     let version = rollout::reported_version(valid, report).filter(|_| was_complete).map(str::to_owned);
     ClusterStatus {
         observed_generation: generation,
-        // An id in the status means that its volumes were adopted.
+        // An id in the status means that its volumes were reused.
         cluster_id: if valid.brokers.is_empty() { previous.cluster_id } else { Some(valid.cluster_id.clone()) },
         version: version.or(previous.version),
         replicas: Some(count(report.observed.pods.len())),

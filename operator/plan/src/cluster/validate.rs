@@ -185,7 +185,7 @@ fn window(cluster: &Cluster, observed: &ObservedCluster, errors: &mut Vec<Valida
     })
 }
 
-/// The Secret that most of the existing brokers mount. They trust only those that have the same, so a Cluster that adopts
+/// The Secret that most of the existing brokers mount. They trust only those that have the same, so a Cluster that reuses
 /// them keeps it.
 fn shared_secret(observed: &ObservedCluster) -> Option<String> {
     let mut counts: BTreeMap<&str, usize> = BTreeMap::new();

@@ -21,7 +21,7 @@ const MAX_CLUSTER_ID_LENGTH: usize = 64;
 
 /// The cluster id of volumes whose claims do not have one, as the user requests it by an annotation of the Cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Adoption {
+pub enum Reuse {
     /// There is no request.
     None,
     /// The operator has to read the id from a volume.
@@ -31,22 +31,22 @@ pub enum Adoption {
 }
 
 /// The request in the annotation of the Cluster.
-pub fn adoption(cluster: &Cluster) -> Adoption {
-    match cluster.annotations().get(names::ADOPT_VOLUMES_ANNOTATION).map(|id| id.trim()) {
-        None | Some("" | "false") => Adoption::None,
-        Some("true") => Adoption::Read,
-        Some(id) if id.len() > MAX_CLUSTER_ID_LENGTH => Adoption::None,
-        Some(id) => Adoption::Given(id.to_owned()),
+pub fn requested_reuse(cluster: &Cluster) -> Reuse {
+    match cluster.annotations().get(names::REUSE_VOLUMES_ANNOTATION).map(|id| id.trim()) {
+        None | Some("" | "false") => Reuse::None,
+        Some("true") => Reuse::Read,
+        Some(id) if id.len() > MAX_CLUSTER_ID_LENGTH => Reuse::None,
+        Some(id) => Reuse::Given(id.to_owned()),
     }
 }
 
 /// Gives the claims without a cluster id the one that the user has given, or that was read from a volume. The next write
 /// of each claim records it.
-pub fn adopt(cluster: &Cluster, observed: &mut ObservedCluster) {
-    let id = match adoption(cluster) {
-        Adoption::None => None,
-        Adoption::Read => observed.volume_reader.as_ref().and_then(volume_reader::cluster_id),
-        Adoption::Given(id) => Some(id),
+pub fn reuse(cluster: &Cluster, observed: &mut ObservedCluster) {
+    let id = match requested_reuse(cluster) {
+        Reuse::None => None,
+        Reuse::Read => observed.volume_reader.as_ref().and_then(volume_reader::cluster_id),
+        Reuse::Given(id) => Some(id),
     };
     let Some(id) = id else { return };
     for claim in observed.volume_claims.values_mut() {

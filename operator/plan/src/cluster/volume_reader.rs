@@ -26,7 +26,7 @@ pub fn cluster_id(pod: &Pod) -> Option<String> {
     serde_json::from_str::<Identity>(message).ok().map(|identity| identity.cluster_id)
 }
 
-/// What the adoption of the volumes waits for. `claim` is the one that the pod reads.
+/// What the reuse of the volumes waits for. `claim` is the one that the pod reads.
 pub fn obstacle(claim: &str, pod: Option<&Pod>) -> PhaseFailure {
     match pod.and_then(|pod| Some((pod, ended(pod)?))) {
         None => PhaseFailure {

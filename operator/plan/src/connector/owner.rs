@@ -7,14 +7,14 @@
 use std::sync::Arc;
 
 use kube_core::ResourceExt;
-use odradek_crds::names::ADOPT_ANNOTATION;
+use odradek_crds::names::TAKE_OVER_ANNOTATION;
 use odradek_crds::{Connect, Connector};
 
 use super::workers::ObservedConnector;
 use crate::cluster::reference::{self, Claim};
 use crate::conditions;
 use crate::failure::{NAME_TAKEN, PhaseFailure};
-use crate::ownership::may_adopt;
+use crate::ownership::may_take_over;
 
 /// The setting that marks a connector.
 pub(super) const MARKER: &str = "odradek.owner";
@@ -73,7 +73,7 @@ pub(super) fn is_established(resource: &Connector) -> bool {
 /// keeps its topics. The status counts too, since a manual change of the settings can remove the marker.
 ///
 /// # Errors
-/// Returns a stalled failure if the operator has not created the connector and the resource does not ask to adopt it.
+/// Returns a stalled failure if the operator has not created the connector and the resource does not ask to take it over.
 /// Also fails, without stalling, if the settings that contain the marker could not be read.
 pub fn check_existing(resource: &Connector, observed: &ObservedConnector) -> Result<(), PhaseFailure> {
     let name = resource.connector_name();
@@ -86,13 +86,12 @@ pub fn check_existing(resource: &Connector, observed: &ObservedConnector) -> Res
         return Err(PhaseFailure { reason: "SettingsUnreadable", message, stalled: false });
     }
     let is_marked = observed.setting(MARKER).and_then(|marker| marker.rsplit('/').next()) == Some(name);
-    let adopts = may_adopt(resource);
-    if is_marked || adopts || is_established(resource) {
+    if is_marked || may_take_over(resource) || is_established(resource) {
         return Ok(());
     }
     let message = format!(
         "spec.connectorName: connector {name} exists, and the operator has not created it; choose another name, or set \
-         the annotation {ADOPT_ANNOTATION}=true to replace its settings and to delete it with this resource"
+         the annotation {TAKE_OVER_ANNOTATION}=true to replace its settings and to delete it with this resource"
     );
     Err(PhaseFailure { reason: NAME_TAKEN, message, stalled: true })
 }

@@ -43,7 +43,7 @@ pub(crate) fn removed(changes: &BTreeMap<String, Option<String>>, current: &BTre
     removed.map(|(name, value)| format!("{name}={value}")).collect()
 }
 
-/// Refuses to adopt an object that would lose these settings.
+/// Refuses to take over an object that would lose these settings.
 pub(crate) fn not_listed<K: ManagedResource, State>(resource: &K, unlisted: &[String]) -> Outcome<State> {
     let (noun, name) = (K::OBJECT.description(), resource.fields().name);
     let message = format!(

@@ -181,7 +181,7 @@ fn another_broker_changes_no_existing_one() {
 }
 
 #[test]
-fn adopted_brokers_keep_the_secret_that_they_share() {
+fn brokers_that_are_taken_over_keep_the_secret_that_they_share() {
     let mut cluster = fixture("small.yaml");
     let existing = observed(built(&cluster, &ObservedCluster::default()));
     let before = existing.stateful_sets[&0].clone();
@@ -261,16 +261,16 @@ fn the_cluster_id_survives_the_loss_of_volume_and_status() {
     let mut existing = observed(built(&cluster, &ObservedCluster::default()));
     existing.volume_claims.clear();
     let annotations = existing.stateful_sets.get_mut(&0).unwrap().metadata.annotations.as_mut().unwrap();
-    annotations.insert(names::CLUSTER_ID_ANNOTATION.into(), "adopted".into());
+    annotations.insert(names::CLUSTER_ID_ANNOTATION.into(), "reused".into());
     let valid = validated(&cluster, &existing);
-    assert_eq!(valid.cluster_id, "adopted");
+    assert_eq!(valid.cluster_id, "reused");
     assert_eq!(valid.brokers[0].volume_fault.as_ref().unwrap().reason, "VolumeMissing");
     let stateful_set = workload(&cluster, &existing).stateful_set;
     assert_eq!(stateful_set.spec.unwrap().replicas, Some(0), "a broker would be started");
 }
 
 #[test]
-fn the_cluster_id_of_a_terminating_volume_is_not_adopted() {
+fn the_cluster_id_of_a_terminating_volume_is_not_reused() {
     let cluster = fixture("small.yaml");
     let own = validated(&cluster, &ObservedCluster::default()).cluster_id;
     let mut claim = built(&cluster, &ObservedCluster::default()).volume_claim.unwrap();

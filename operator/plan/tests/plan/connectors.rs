@@ -214,7 +214,7 @@ fn only_marked_connectors_are_changed_or_deleted() {
     let (marked, mut other) = (observed("RUNNING"), resource("connectorName: other"));
     assert!(owner::check_existing(&resource(""), &marked).is_ok() && owner::is_deletable("copy", &marked, &connect()));
     assert!(owner::check_existing(&other, &marked).is_err() && !owner::is_deletable("other", &marked, &connect()));
-    other.annotations_mut().insert("odradek.dev/adopt".into(), "true".into());
+    other.annotations_mut().insert("odradek.dev/take-over".into(), "true".into());
     assert!(owner::check_existing(&other, &marked).is_ok());
     let (mut paused, mut renamed) = (connect(), connect());
     (paused.spec.paused, renamed.metadata.name) = (Some(true), Some("next".into()));

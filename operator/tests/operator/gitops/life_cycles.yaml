@@ -313,4 +313,4 @@ cycles:
   - step: spec.replicas is corrected
     do: [change: {Cluster: {replicas: 3}}]
     expect: {Cluster: *ready, Topic: *ready, User: *ready}
-    reason: The brokers run on the old volumes, and the Topic has adopted its topic.
+    reason: The brokers run on the old volumes, and the Topic has taken over its topic.

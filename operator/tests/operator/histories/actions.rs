@@ -83,7 +83,7 @@ pub(super) enum ConnectAction {
     PauseSink(usize),
     DeleteSink(usize),
     /// Creates a sink through the worker's API, lets it deliver all records, and then creates a Connector for it.
-    AdoptSink,
+    TakeOverSink,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq)]

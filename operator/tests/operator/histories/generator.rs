@@ -379,9 +379,9 @@ impl Generator {
     }
 
     fn worker_action(&mut self) -> Action {
-        let adoption = Action::Connect(ConnectAction::AdoptSink);
-        if !self.actions.contains(&adoption) {
-            adoption
+        let takeover = Action::Connect(ConnectAction::TakeOverSink);
+        if !self.actions.contains(&takeover) {
+            takeover
         } else if self.one_in(10) {
             Action::Evict(Namespace::Tenant, WORKERS)
         } else {

@@ -37,7 +37,7 @@ pub(super) const PROXY: &str = "c-rest-proxy";
 pub(super) const CONNECT: &str = "e-etl";
 /// The StatefulSet and the User of the Connect.
 pub(super) const WORKERS: &str = "e-etl-connect";
-pub(super) const SINKS: [&str; 3] = ["sink-0", "sink-1", "adopted"];
+pub(super) const SINKS: [&str; 3] = ["sink-0", "sink-1", "taken-over"];
 /// The topic that the sinks read.
 pub(super) const LINES: &str = "e-lines";
 /// A prefix of topics that the tenant gets only for a while.

@@ -89,7 +89,7 @@ pub(super) const SEARCHES: [Search; 17] = [
         })
     },
     search(PlantedBug::SinkGroupReplaced, "has delivered its records again", |actions| {
-        actions.contains(&Action::Connect(ConnectAction::AdoptSink)) && actions.ends_with(&[Action::Settle])
+        actions.contains(&Action::Connect(ConnectAction::TakeOverSink)) && actions.ends_with(&[Action::Settle])
     }),
     search(
         PlantedBug::SuccessorIgnored,

@@ -143,7 +143,7 @@ fn the_lease_of_a_removed_broker_reserves_its_id() {
 }
 
 #[test]
-fn volumes_of_a_previous_cluster_are_adopted_only_with_the_same_number() {
+fn volumes_of_a_previous_cluster_are_reused_only_with_the_same_number() {
     let volume_claims = (0..3).map(|id| (id, claim("earlier", "a", "active"))).collect();
     let observed = ObservedCluster { volume_claims, ..ObservedCluster::default() };
     let set = determine(&cluster(3, &Value::Null), &observed, OWN);
@@ -154,38 +154,38 @@ fn volumes_of_a_previous_cluster_are_adopted_only_with_the_same_number() {
         assert!(ids(&set).is_empty() && message.contains("set spec.replicas to 3"), "{message}");
         assert!(!message.contains("delete"), "{message}");
     }
-    // Once they are adopted, the cluster may grow.
+    // Once they are reused, the cluster may grow.
     let set = determine(&cluster(4, &json!({"clusterId": "earlier"})), &observed, OWN);
     assert_eq!((ids(&set), set.refusal), (vec![0, 1, 2, 3], None));
 }
 
 #[test]
-fn volumes_without_a_cluster_id_are_adopted_at_the_users_request() {
+fn volumes_without_a_cluster_id_are_reused_at_the_users_request() {
     let unidentified = PersistentVolumeClaim::default;
     let mut cluster = cluster(3, &Value::Null);
     let refusal = |cluster: &Cluster, claims: [PersistentVolumeClaim; 3]| {
         let mut observed = ObservedCluster { volume_claims: (0..).zip(claims).collect(), ..ObservedCluster::default() };
-        volume::adopt(cluster, &mut observed);
+        volume::reuse(cluster, &mut observed);
         let set = determine(cluster, &observed, OWN);
         assert_eq!(set.refusal.is_some(), ids(&set).is_empty(), "{set:?}");
         set.refusal.map(|refusal| refusal.message).ok_or(set.cluster_id)
     };
     let message = refusal(&cluster, [(); 3].map(|()| unidentified())).unwrap();
     assert!(message.contains("data-c-0, data-c-1, data-c-2; "), "one message names all: {message}");
-    assert!(message.contains("kubectl annotate odc c odradek.dev/adopt-volumes=true; "), "{message}");
+    assert!(message.contains("kubectl annotate odc c odradek.dev/reuse-volumes=true; "), "{message}");
     // Another volume of the same cluster tells the id.
     let mixed = || [unidentified(), claim("earlier", "a", "active"), unidentified()];
     let message = refusal(&cluster, mixed()).unwrap();
     assert!(message.contains("data-c-0, data-c-2; "), "{message}");
-    assert!(message.contains("odradek.dev/adopt-volumes=earlier; "), "{message}");
+    assert!(message.contains("odradek.dev/reuse-volumes=earlier; "), "{message}");
 
-    cluster.metadata.annotations = Some([(names::ADOPT_VOLUMES_ANNOTATION.to_owned(), "earlier".to_owned())].into());
+    cluster.metadata.annotations = Some([(names::REUSE_VOLUMES_ANNOTATION.to_owned(), "earlier".to_owned())].into());
     for claims in [[(); 3].map(|()| unidentified()), mixed()] {
         assert_eq!(refusal(&cluster, claims), Err("earlier".to_owned()));
     }
     // The operator reads the id before there are brokers.
     let mut reading = cluster.clone();
-    reading.metadata.annotations = Some([(names::ADOPT_VOLUMES_ANNOTATION.to_owned(), "true".to_owned())].into());
+    reading.metadata.annotations = Some([(names::REUSE_VOLUMES_ANNOTATION.to_owned(), "true".to_owned())].into());
     let observed = ObservedCluster { volume_claims: [(1, unidentified())].into(), ..ObservedCluster::default() };
     let set = determine(&reading, &observed, OWN);
     assert_eq!((ids(&set), set.unidentified, set.refusal), (vec![], Some(1), None));
@@ -205,10 +205,10 @@ fn brokers_that_have_lost_their_owner_keep_their_cluster_id() {
 
 #[test]
 fn a_broker_whose_volume_and_stateful_set_are_lost_is_remembered() {
-    let status = json!({"clusterId": "adopted", "brokers": [
+    let status = json!({"clusterId": "reused", "brokers": [
         {"id": 0, "ready": true, "volume": "data-c-0"},
         {"id": 1, "ready": true, "volume": "data-c-1"},
     ]});
     let set = determine(&cluster(2, &status), &ObservedCluster::default(), OWN);
-    assert_eq!((set.cluster_id.as_str(), set.had_volume), ("adopted", [0, 1].into()));
+    assert_eq!((set.cluster_id.as_str(), set.had_volume), ("reused", [0, 1].into()));
 }

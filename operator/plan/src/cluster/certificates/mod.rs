@@ -242,8 +242,8 @@ impl Planner<'_> {
         let bundle = TrustBundle::update(present.as_ref(), trusted, issued, self.now);
         // Former certificates are removed as soon as no broker presents one that they signed.
         self.state.is_settled &= bundle.certificates.len() == wanted;
-        let is_adopted = usable.is_some_and(|secret| self.writer.is_left_over(secret));
-        if is_adopted || present.as_ref() != Some(&bundle) || is_use && !was_use {
+        let is_taken_over = usable.is_some_and(|secret| self.writer.is_left_over(secret));
+        if is_taken_over || present.as_ref() != Some(&bundle) || is_use && !was_use {
             let annotations = [
                 (PUBLISHED_ANNOTATION, Some(bundle.since.to_string())),
                 (USED_ANNOTATION, (is_use || was_use).then(|| "true".into())),
@@ -325,8 +325,8 @@ impl Planner<'_> {
         let trusted = authority.trusted().map_err(|error| refuse(error.to_string()))?;
         self.state.describe_replacement(of.title, of.replacement_annotation, &authority);
         // The write gives a restored key the id of this cluster.
-        let is_adopted = usable.is_some_and(|secret| self.writer.is_left_over(secret));
-        if is_adopted || present.as_ref() != Some(&authority) {
+        let is_taken_over = usable.is_some_and(|secret| self.writer.is_left_over(secret));
+        if is_taken_over || present.as_ref() != Some(&authority) {
             let mut files: BTreeMap<&str, String> =
                 [("ca.crt", authority.current.certificate.clone()), ("ca.key", authority.current.key.clone())].into();
             if let Some(next) = &authority.next {

@@ -90,9 +90,9 @@ pub(super) struct SecretWriter<'a> {
 impl SecretWriter<'_> {
     /// Checks a Secret that belongs to the data. Returns `None` if there is none, or it is left over from a Cluster
     /// whose data is gone: then it may be replaced. Restored keys wait for their volumes. A Cluster with ephemeral
-    /// storage has no volumes to wait for, and adopts them. So does a Cluster that is restored from a bucket.
+    /// storage has no volumes to wait for, and takes them over. So does a Cluster that is restored from a bucket.
     pub(super) fn check_kept<'s>(&self, live: Option<&'s Secret>) -> Result<Option<&'s Secret>, PhaseFailure> {
-        if live.is_some_and(|live| self.may_adopt(live)) {
+        if live.is_some_and(|live| self.may_take_over(live)) {
             return Ok(live);
         }
         if let Some(live) = live.filter(|live| self.is_left_over(live) && has_restored_key(live)) {
@@ -115,7 +115,7 @@ impl SecretWriter<'_> {
     /// Checks a Secret that belongs to the Cluster.
     pub(super) fn check_owned(&self, live: Option<&Secret>) -> Result<(), PhaseFailure> {
         let Some(live) = live else { return Ok(()) };
-        if is_orphan(live) && self.may_adopt(live) {
+        if is_orphan(live) && self.may_take_over(live) {
             return Ok(());
         }
         let owner = Ownership::ControlledOrClusterId(self.valid.owner.clone(), self.valid.cluster_id.clone());
@@ -123,8 +123,8 @@ impl SecretWriter<'_> {
     }
 
     /// Whether a Cluster that is restored from a bucket takes over this Secret. The next write gives it the new cluster id.
-    fn may_adopt(&self, live: &Secret) -> bool {
-        self.valid.restore.adopts_secrets && self.is_left_over(live) && live.metadata.deletion_timestamp.is_none()
+    fn may_take_over(&self, live: &Secret) -> bool {
+        self.valid.restore.takes_over_secrets && self.is_left_over(live) && live.metadata.deletion_timestamp.is_none()
     }
 
     /// Whether a Secret is from a former Cluster with this name whose data is gone.

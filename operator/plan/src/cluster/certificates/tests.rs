@@ -365,7 +365,7 @@ fn secrets_of_others_are_not_touched() {
 }
 
 #[test]
-fn an_ephemeral_cluster_adopts_restored_keys() {
+fn an_ephemeral_cluster_takes_over_restored_keys() {
     let mut store = Store::new(&json!({}));
     store.reconcile();
     store.cluster.metadata.uid = Some("00000000-0000-4000-8000-000000000001".into());
@@ -383,7 +383,7 @@ fn an_ephemeral_cluster_adopts_restored_keys() {
 }
 
 #[test]
-fn a_cluster_that_is_restored_from_a_bucket_adopts_all_saved_secrets() {
+fn a_cluster_that_is_restored_from_a_bucket_takes_over_all_saved_secrets() {
     let mut store =
         Store::new(&json!({"storage": {"type": "persistent-claim", "volumes": [{"id": 0, "size": "1Gi"}]}}));
     store.reconcile();

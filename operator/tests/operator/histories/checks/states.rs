@@ -102,7 +102,7 @@ fn true_states(now: &Snapshot, member: &Value) -> Vec<&'static str> {
     states
 }
 
-/// Whether this Topic has yet to adopt its topic, and lacks a setting that an earlier owner has left there.
+/// Whether this Topic has yet to take over its topic, and lacks a setting that an earlier owner has left there.
 fn would_remove_settings(now: &Snapshot, member: &Value) -> bool {
     let (kind, name) = subject(member);
     now.kafka.get(kind, name).is_some_and(|topic| {

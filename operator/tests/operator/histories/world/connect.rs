@@ -31,7 +31,7 @@ impl World {
                 drop(connectors.patch(SINKS[number], json!({"spec": {"paused": true}})).await?);
             }
             ConnectAction::DeleteSink(number) => connectors.delete(SINKS[number], &DeleteParams::default()).await?,
-            ConnectAction::AdoptSink => {
+            ConnectAction::TakeOverSink => {
                 let (name, mut resource) = (SINKS[2], sink(SINKS[2], "Running"));
                 let mut config = resource["spec"]["config"].clone();
                 config["connector.class"] = resource["spec"]["class"].clone();
@@ -39,7 +39,7 @@ impl World {
                 let request = format!("PUT /connectors/{name}/config");
                 retry(async || call_worker(kubelet, &request, &config.to_string()).await).await?;
                 retry(async || self.deliveries.check_delivered(name, &self.namespaces, kubelet).await).await?;
-                resource["metadata"] = json!({"annotations": {"odradek.dev/adopt": "true"}});
+                resource["metadata"] = json!({"annotations": {"odradek.dev/take-over": "true"}});
                 connectors.create(name, &resource).await?;
             }
         }
