@@ -77,6 +77,10 @@ pub const RELEASE_VOLUME_ANNOTATION: &str = "odradek.dev/release-volume";
 /// Annotation of a Cluster that reuses volumes whose claims have no cluster id, as in a new Kubernetes cluster. Its value is
 /// that id, or `true`: then the operator reads it from the first volume.
 pub const REUSE_VOLUMES_ANNOTATION: &str = "odradek.dev/reuse-volumes";
+/// Annotation of a Cluster with the id of a bucket conflict, which the cluster ends by adopting the records in the bucket.
+pub const ADOPT_BUCKET_ANNOTATION: &str = "odradek.dev/adopt-bucket";
+/// Annotation of a Cluster with the id of a bucket conflict, which the cluster ends by continuing with its own records.
+pub const RESUME_BUCKET_ANNOTATION: &str = "odradek.dev/resume-bucket";
 /// Annotation of a PersistentVolumeClaim that is younger than its StatefulSet: its own uid. A restored copy has another one.
 pub const CLAIM_UID_ANNOTATION: &str = "odradek.dev/claim-uid";
 /// Annotation of a PersistentVolumeClaim that the operator has created: `<uid of the Cluster>/<uid of the claim>`. A

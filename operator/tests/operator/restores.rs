@@ -122,12 +122,14 @@ async fn no_annotation_prevents_the_status(test: &TestEnvironment) {
     test.create::<PersistentVolumeClaim>(&json!(unidentified).to_string()).await;
     test.create::<Cluster>(&small_cluster("found")).await;
     for annotation in [
-        names::REUSE_VOLUMES_ANNOTATION,
+        names::ADOPT_BUCKET_ANNOTATION,
         names::REBALANCE_ANNOTATION,
         names::RELEASE_VOLUME_ANNOTATION,
         names::REPLACE_CLIENTS_CA_ANNOTATION,
         names::REPLACE_CLUSTER_CA_ANNOTATION,
         names::RESTART_ANNOTATION,
+        names::RESUME_BUCKET_ANNOTATION,
+        names::REUSE_VOLUMES_ANNOTATION,
     ] {
         for value in [json!("ä".repeat(40_000)), json!(""), json!(null)] {
             let patch = Patch::Merge(json!({"metadata": {"annotations": {annotation: value}}}));

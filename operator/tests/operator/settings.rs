@@ -70,6 +70,13 @@ async fn dynamic_settings_and_log_levels_restart_no_broker(test: TestEnvironment
     assert_eq!(of_brokers(&test), expected);
     assert_eq!(edit(&test, json!({"paused": null})).await, applied);
     assert_eq!((of_brokers(&test), log_levels(&test).await), (json!({}), None));
+
+    for (id, sent) in [(json!("42"), json!({"remote.log.adopt.stall.id": "42"})), (Value::Null, json!({}))] {
+        let annotate = Patch::Merge(json!({"metadata": {"annotations": {"odradek.dev/adopt-bucket": id}}}));
+        test.api::<Cluster>().patch("c", &PatchParams::default(), &annotate).await.unwrap();
+        assert_eq!(edit(&test, json!({})).await, applied);
+        assert_eq!(of_brokers(&test), sent);
+    }
     assert_eq!(stateful_set().await, before);
 
     for logging in [json!({"level": "loud"}), json!({"loggers": [{"name": "a=b", "level": "debug"}]})] {

@@ -3,13 +3,15 @@
 //!
 //! Settings that need a restart are written to the configuration file. All other settings are stored only in the
 //! brokers' metadata, as the operator's settings, so that a setting returns to its default when it is removed from the
-//! spec. An [`UnusedSetting`] is not passed on at all, so that changing it restarts no broker.
+//! spec. An [`UnusedSetting`] is not passed on at all, so that changing it restarts no broker. The annotations that end a
+//! bucket conflict become the operator's settings too.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use odradek_crds::ClusterSpec;
 use odradek_crds::client_metrics::ClientMetrics;
 use odradek_crds::logging::Logging;
+use odradek_crds::names::{ADOPT_BUCKET_ANNOTATION, RESUME_BUCKET_ANNOTATION};
 use odradek_model::{
     LOG_LEVEL, SettingNotice, TopicDefaults, TopicOverrides, TopicSettings, UnusedSetting, operator_setting,
 };
@@ -31,10 +33,11 @@ pub struct BrokerSettings {
 }
 
 impl BrokerSettings {
-    /// Validates each key of `spec.config`.
-    pub(super) fn new(spec: &ClusterSpec) -> Self {
+    /// Validates each key of `spec.config`, and the Cluster's annotations that stand for settings.
+    pub(super) fn new(spec: &ClusterSpec, annotations: &BTreeMap<String, String>) -> Self {
         let mut checked = settings::broker_settings(&spec.config, spec.replicas);
         checked.accepted.extend(spec.client_metrics.iter().flat_map(client_metrics_settings));
+        add_bucket_commands(annotations, &mut checked);
         Self {
             checked,
             log_levels: spec.logging.as_ref().map(log_levels),
@@ -47,7 +50,7 @@ impl BrokerSettings {
         (!self.checked.errors.is_empty()).then(|| self.checked.errors.join("; "))
     }
 
-    /// All accepted keys of `spec.config`, and the settings that `spec.clientMetrics` stands for.
+    /// All accepted keys of `spec.config`, and the settings that `spec.clientMetrics` and the annotations stand for.
     pub fn accepted(&self) -> &BTreeMap<String, String> {
         &self.checked.accepted
     }
@@ -86,7 +89,8 @@ impl BrokerSettings {
         let wanted: BTreeMap<&str, &String> =
             accepted.chain(self.log_levels.iter().map(|levels| (LOG_LEVEL, levels))).collect();
         let removed = present.keys().filter(|name| {
-            let is_refused = self.checked.refused.contains(*name) && *name != LOG_LEVEL;
+            let is_of_config = *name != LOG_LEVEL && settings::annotation_of(name).is_none();
+            let is_refused = is_of_config && self.checked.refused.contains(*name);
             !wanted.contains_key(name.as_str()) && !is_refused && !self.postpones_removal(name, present)
         });
         let changed = wanted.iter().filter(|(name, value)| present.get(**name) != Some(**value));
@@ -119,7 +123,8 @@ impl BrokerSettings {
     fn postpones_removal(&self, name: &str, present: &BTreeMap<String, String>) -> bool {
         let CheckedSettings { accepted, refused, .. } = &self.checked;
         let is_removed = !accepted.contains_key(name) && !refused.contains(name);
-        let is_of_config = name != LOG_LEVEL && settings::controlled_by(name).is_none();
+        let is_of_config =
+            name != LOG_LEVEL && settings::controlled_by(name).is_none() && settings::annotation_of(name).is_none();
         // The kept setting would override a new synonym. One that the brokers already have is no replacement.
         let is_replaced = self.overridden_by(name).is_some_and(|synonym| present.get(synonym) != accepted.get(synonym));
         is_removed && is_of_config && !is_replaced && !refused.is_empty()
@@ -178,6 +183,31 @@ fn client_metrics_settings(spec: &ClientMetrics) -> Vec<(String, String)> {
         ("client.metrics.otlp.endpoint", spec.otlp_endpoint.clone()),
     ];
     settings.into_iter().filter_map(|(name, value)| Some((name.to_owned(), value?))).collect()
+}
+
+/// Adds the settings that end a bucket conflict. The brokers ignore the id of any other conflict, so an annotation can stay.
+fn add_bucket_commands(annotations: &BTreeMap<String, String>, checked: &mut CheckedSettings) {
+    let mut ids = Vec::new();
+    for (setting, annotation) in settings::BUCKET_COMMANDS {
+        match annotations.get(annotation).map(|id| id.trim().parse::<i64>()) {
+            None => {}
+            Some(Ok(id)) if id > 0 => ids.push((setting, id)),
+            Some(_) => checked.errors.push(format!(
+                "annotation {annotation}: must be the id of a bucket conflict, as `odradek tiered-storage status` shows it; \
+                 correct or remove the annotation"
+            )),
+        }
+    }
+    if let [(_, id), (_, other)] = ids[..]
+        && id == other
+    {
+        checked.errors.push(format!(
+            "the annotations {ADOPT_BUCKET_ANNOTATION} and {RESUME_BUCKET_ANNOTATION} both name bucket conflict {id}; remove \
+             one of them"
+        ));
+        return;
+    }
+    checked.accepted.extend(ids.into_iter().map(|(setting, id)| (setting.to_owned(), id.to_string())));
 }
 
 fn log_levels(logging: &Logging) -> String {

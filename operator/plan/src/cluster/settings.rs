@@ -3,9 +3,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use odradek_crds::names::{ADOPT_BUCKET_ANNOTATION, RESUME_BUCKET_ANNOTATION};
 use odradek_model::{
-    BACKUP_ENABLE, BrokerSetting, DEAD_LETTER_TOPIC, GroupSetting, TopicDefaults, TopicName, TopicOverrides,
-    TopicSettings, UnusedSetting, check_broker_settings,
+    ADOPT_STALL_ID, BACKUP_ENABLE, BrokerSetting, CORDONED_LOG_DIRS, DEAD_LETTER_TOPIC, GroupSetting, PURGE_TOPIC,
+    RESTORE_TOPIC, RESUME_STALL_ID, TopicDefaults, TopicName, TopicOverrides, TopicSettings, UnusedSetting,
+    check_broker_settings,
 };
 use serde_json::Value;
 
@@ -23,6 +25,17 @@ const OPERATOR_SETTINGS: &[(&str, &str)] = &[
     (BACKUP_ENABLE, "spec.tieredStorage.allTopics"),
     ("remote.log.storage.system.enable", "spec.tieredStorage"),
     ("super.users", "spec.authorization"),
+];
+
+/// The settings that end a bucket conflict, each with the annotation of the Cluster that sets it.
+pub(super) const BUCKET_COMMANDS: [(&str, &str); 2] =
+    [(ADOPT_STALL_ID, ADOPT_BUCKET_ANNOTATION), (RESUME_STALL_ID, RESUME_BUCKET_ANNOTATION)];
+
+/// The other commands that brokers receive as settings, and how to give them.
+const OTHER_COMMANDS: [(&str, &str); 3] = [
+    (CORDONED_LOG_DIRS, "lower spec.replicas to drain brokers, or cordon a single broker with kafka-configs"),
+    (PURGE_TOPIC, "run `odradek topic purge`"),
+    (RESTORE_TOPIC, "run `odradek topic restore`"),
 ];
 
 /// Maximum number of errors in a message.
@@ -70,11 +83,14 @@ pub(super) fn broker_settings(config: &BTreeMap<String, Value>, brokers: i32) ->
 /// Checks one broker setting independently of the others, and returns its value as text.
 ///
 /// # Errors
-/// Returns the reason if the setting is unsupported or controlled by the operator, the value is invalid, or
-/// `min.insync.replicas` exceeds `brokers`.
+/// Returns the reason if the setting is unsupported, a command or controlled by the operator, the value is invalid,
+/// or `min.insync.replicas` exceeds `brokers`.
 pub fn broker_setting(name: &str, value: &Value, brokers: i32) -> Result<String, String> {
     if let Some(source) = controlled_by(name) {
         return Err(format!("set by {source}; remove it"));
+    }
+    if let Some(instruction) = command_instruction(name) {
+        return Err(format!("is a one-time command, not a lasting setting; remove it, and {instruction}"));
     }
     let (setting, unused) = (BrokerSetting::find(name), UnusedSetting::find(name));
     let mut topic_defaults = TopicSettings::descriptions().iter().flat_map(|topic| topic.broker_settings);
@@ -102,6 +118,19 @@ pub fn broker_setting(name: &str, value: &Value, brokers: i32) -> Result<String,
 /// What determines a setting that `spec.config` must not have.
 pub(super) fn controlled_by(name: &str) -> Option<&'static str> {
     OPERATOR_SETTINGS.iter().find(|(setting, _)| *setting == name).map(|(_, source)| *source)
+}
+
+/// The annotation of the Cluster that sets this setting.
+pub(super) fn annotation_of(name: &str) -> Option<&'static str> {
+    BUCKET_COMMANDS.iter().find(|(setting, _)| *setting == name).map(|(_, annotation)| *annotation)
+}
+
+/// How to give the command that this setting stands for; `None` if it is not a command.
+fn command_instruction(name: &str) -> Option<String> {
+    if let Some(annotation) = annotation_of(name) {
+        return Some(format!("set the annotation {annotation} of the Cluster to the id of the bucket conflict"));
+    }
+    OTHER_COMMANDS.iter().find(|(setting, _)| *setting == name).map(|(_, instruction)| (*instruction).to_owned())
 }
 
 /// Why a broker would refuse these settings together, although each is valid alone.
@@ -244,6 +273,20 @@ mod tests {
         assert_eq!(checked.accepted.keys().collect::<Vec<_>>(), ["num.partitions"]);
         assert!(checked.errors[0].starts_with("spec.config[\"replica.fetch.wait.max.ms\"]: "), "{checked:?}");
         assert!(checked.errors[1].contains("and spec.config[\"log.cleaner.min.compaction.lag.ms\"]: "), "{checked:?}");
+    }
+
+    #[test]
+    fn a_command_is_refused_with_the_way_to_give_it() {
+        for (name, expected) in [
+            ("remote.log.adopt.stall.id", "annotation odradek.dev/adopt-bucket"),
+            ("remote.log.resume.stall.id", "annotation odradek.dev/resume-bucket"),
+            ("remote.log.restore.topic", "`odradek topic restore`"),
+            ("remote.log.purge.topic", "`odradek topic purge`"),
+            ("cordoned.log.dirs", "lower spec.replicas"),
+        ] {
+            let error = broker_setting(name, &json!("42"), 3).unwrap_err();
+            assert!(error.contains(expected), "{error}");
+        }
     }
 
     #[test]

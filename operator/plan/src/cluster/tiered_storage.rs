@@ -7,6 +7,7 @@
 use std::collections::BTreeMap;
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
+use odradek_crds::names::{ADOPT_BUCKET_ANNOTATION, RESUME_BUCKET_ANNOTATION};
 
 use super::findings::without_durations;
 use crate::conditions::{ConditionStatus, NewCondition, new_condition};
@@ -83,12 +84,12 @@ impl ObservedBucket {
 
     fn conflict(&self) -> Option<String> {
         let (_, report) = self.responses().find(|(_, report)| report.conflict_id != 0)?;
-        // The id is in quotes, since Helm would write a large number with an exponent.
+        // The id is in quotes, since the value of an annotation must be a string.
         Some(format!(
             "uploads and deletions have stopped: {}; make sure that no other copy of this cluster uses the bucket, and then \
-             add `remote.log.adopt.stall.id: \"{}\"` to spec.config; the cluster then adopts the records in the bucket, and \
+             add the annotation `{ADOPT_BUCKET_ANNOTATION}: \"{}\"`; the cluster then adopts the records in the bucket, and \
              gives up any other records that it has written at the same offsets; if this cluster is the original and has \
-             lost nothing, set `remote.log.resume.stall.id` instead{}",
+             lost nothing, use the annotation {RESUME_BUCKET_ANNOTATION} instead{}",
             quote(&report.conflict_reason),
             report.conflict_id,
             self.problems()
@@ -222,7 +223,7 @@ mod tests {
             TieredStorageReport { conflict_id: 42, conflict_reason: "x".repeat(5000).into(), ..troubled.clone() };
         let [troubled, conflict] = [troubled, conflict].map(|report| next(None, Some(report)));
         assert_eq!((&*troubled.reason, &*conflict.reason), ("Degraded", "Stalled"));
-        assert!(conflict.message.contains("`remote.log.adopt.stall.id: \"42\"`"), "{conflict:?}");
+        assert!(conflict.message.contains("`odradek.dev/adopt-bucket: \"42\"`"), "{conflict:?}");
         for Condition { message, .. } in [troubled, conflict] {
             assert!(message.contains("broker 1 reports: An object is missing; there are 3 problems"), "{message}");
         }

@@ -55,7 +55,7 @@ pub fn validate(cluster: &Cluster, observed: &ObservedCluster, operator: &Operat
     errors.extend(set.refusal.clone());
     let target = version::target(cluster, observed, &operator.version);
     errors.extend(target.refusal.clone());
-    let settings = BrokerSettings::new(spec);
+    let settings = BrokerSettings::new(spec, cluster.annotations());
     errors.extend(settings.refusal().map(|message| invalid("InvalidConfig", message)));
     let needs_zones = spec.rack.as_ref().is_some_and(|rack| rack.zones.is_empty());
     let mut may_create = true;

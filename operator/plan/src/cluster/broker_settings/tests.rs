@@ -4,8 +4,12 @@
 use super::*;
 
 fn settings(fields: &str) -> BrokerSettings {
-    let yaml = format!("{{replicas: 3, listeners: [], storage: {{type: ephemeral}}, {fields}}}");
-    BrokerSettings::new(&serde_yaml::from_str(&yaml).unwrap())
+    annotated(fields, "{}")
+}
+
+fn annotated(fields: &str, annotations: &str) -> BrokerSettings {
+    let spec = format!("{{replicas: 3, listeners: [], storage: {{type: ephemeral}}, {fields}}}");
+    BrokerSettings::new(&yaml(&spec), &yaml(annotations))
 }
 
 fn yaml<T: serde::de::DeserializeOwned>(text: &str) -> T {
@@ -27,6 +31,27 @@ fn a_setting_is_either_in_the_file_or_changed_at_once() {
     assert_eq!(spec.changes(&earlier), yaml("{log.retention.hours: '1', log.retention.ms: null, log.level: null}"));
     let file = yaml("{num.partitions: '3', fetch.max.bytes: '2048', super.users: 'User:a'}");
     assert_eq!(spec.changed_in_file(&file), ["fetch.max.bytes"]);
+}
+
+#[test]
+fn only_an_annotation_with_a_clear_meaning_ends_a_bucket_conflict() {
+    let both = annotated("config: {}", "{odradek.dev/adopt-bucket: '42', odradek.dev/resume-bucket: '7'}");
+    let sent = "{remote.log.adopt.stall.id: '42', remote.log.resume.stall.id: '7'}";
+    assert_eq!((both.refusal(), both.changes(&view("{}"))), (None, yaml(sent)));
+    assert!(both.for_file(&BTreeMap::new()).is_empty());
+    for (config, annotations, expected) in [
+        ("{}", "{odradek.dev/adopt-bucket: 'true'}", "must be the id"),
+        ("{}", "{odradek.dev/resume-bucket: '-1'}", "must be the id"),
+        ("{}", "{odradek.dev/adopt-bucket: '42', odradek.dev/resume-bucket: '042'}", "remove one"),
+        ("{remote.log.adopt.stall.id: 42}", "{}", "one-time command"),
+        ("{no.such: 1}", "{}", "unsupported"),
+    ] {
+        let refused = annotated(&format!("config: {config}"), annotations);
+        assert!(refused.refusal().unwrap().contains(expected), "{refused:?}");
+        // An approval that the annotations no longer give is withdrawn at once.
+        let withdrawn = yaml("{remote.log.adopt.stall.id: null, remote.log.resume.stall.id: null}");
+        assert_eq!(refused.changes(&view(sent)), withdrawn, "{refused:?}");
+    }
 }
 
 #[test]

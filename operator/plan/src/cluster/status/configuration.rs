@@ -9,6 +9,7 @@ use odradek_crds::cluster::RolloutStatus;
 
 use super::ReconcileReport;
 use crate::cluster::broker_settings::DynamicSetting;
+use crate::cluster::settings;
 use crate::cluster::validated::{Pause, ValidatedCluster};
 use crate::cluster::{build, restore};
 use crate::conditions::{self, ConditionStatus, NewCondition, new_condition};
@@ -104,8 +105,10 @@ fn overridden(valid: &ValidatedCluster, view: &ClusterView) -> Option<String> {
             Some(id) => (format!("broker {id}"), format!("--entity-name {id}")),
             None => ("all brokers".to_owned(), "--entity-default".to_owned()),
         };
+        let source = settings::annotation_of(key)
+            .map_or_else(|| format!("spec.config[{key:?}]"), |annotation| format!("annotation {annotation}"));
         format!(
-            "spec.config[{key:?}]: a dynamic setting of {brokers} takes precedence; remove that setting with \
+            "{source}: a dynamic setting of {brokers} takes precedence; remove that setting with \
              kafka-configs --alter --entity-type brokers {entity} --delete-config {name}"
         )
     };
