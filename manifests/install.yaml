@@ -2776,9 +2776,7 @@ spec:
                         type: array
                         x-kubernetes-list-type: atomic
                       reason:
-                        description: >-
-                          Complete, Measuring, Waiting, Moving, HotPartition, NeedsReplicaMoves, NoSpace,
-                          LimitReached or Constrained.
+                        description: Complete, Waiting, Moving, Uneven or NoSpace.
                         maxLength: 32
                         type: string
                       spent:

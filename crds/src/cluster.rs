@@ -585,7 +585,7 @@ pub struct RebalanceStatus {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct AutomaticRebalance {
-    /// Complete, Measuring, Waiting, Moving, HotPartition, NeedsReplicaMoves, NoSpace, LimitReached or Constrained.
+    /// Complete, Waiting, Moving, Uneven or NoSpace.
     #[schemars(length(max = 32))]
     pub reason: String,
     /// Details, and the next step.

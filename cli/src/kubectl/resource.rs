@@ -192,7 +192,7 @@ impl Rebalance {
 #[derive(Clone, Debug, Default, PartialEq, Deserialize, Serialize)]
 #[serde(default)]
 pub(crate) struct Automatic {
-    /// The verdict of the last round, such as `HotPartition`.
+    /// The verdict of the last round, such as `Uneven`.
     pub(crate) reason: String,
     pub(crate) message: Option<String>,
     pub(crate) loads: Vec<BrokerLoad>,

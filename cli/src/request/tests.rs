@@ -93,7 +93,7 @@ fn a_resumed_rebalance_does_not_wait_for_an_even_load() {
         let balanced = ("/status/conditions/2", condition("Balanced", status, reason));
         progress(Action::Resume(Some(Part::Rebalance)), &[rebalance, balanced])
     };
-    for (verdict, status) in [("Measuring", "Unknown"), ("HotPartition", "False"), ("Moving", "False")] {
+    for (verdict, status) in [("Waiting", "Unknown"), ("Uneven", "False"), ("Moving", "False")] {
         assert_eq!(resumed("Complete", verdict, status, verdict), Progress::Complete);
         assert_eq!(resumed("Planned", verdict, status, verdict), Progress::Complete);
         assert!(matches!(resumed("Moving", verdict, "False", "Moving"), Progress::Pending(_)));

@@ -198,7 +198,7 @@ fn the_verdict_of_balancing_is_shown_once_with_loads_and_moves() {
     let idle = render(&summary(resource.clone()), false, None);
     resource["status"]["rebalance"] = json!({"state": "Complete", "automatic": {"reason": "Complete"}});
     assert_eq!(render(&summary(resource.clone()), false, None), idle);
-    for (reason, status) in [("Measuring", "Unknown"), ("HotPartition", "False")] {
+    for (reason, status) in [("Waiting", "Unknown"), ("Uneven", "False")] {
         resource["status"]["rebalance"]["automatic"] = json!({
             "reason": reason, "message": "why",
             "loads": [{"id": 0, "loadPercent": 55}, {"id": 1, "loadPercent": 145}],

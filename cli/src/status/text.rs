@@ -225,7 +225,7 @@ fn write_rebalance(page: &mut Page, rebalance: &Rebalance, summary: &Summary) {
 fn write_balancing(page: &mut Page, automatic: &Automatic) {
     let style = match &*automatic.reason {
         "Complete" if automatic.loads.is_empty() && automatic.moves.is_empty() => return,
-        "Complete" | "Measuring" | "Waiting" => PLAIN,
+        "Complete" | "Waiting" => PLAIN,
         "Moving" => Health::Pending.colour(),
         _ => Health::Bad.colour(),
     };

@@ -204,7 +204,7 @@ async fn converge(test: &TestEnvironment, mut operator: Arc<Context>, writes: &W
         let cluster = test.cluster("c").await;
         let observed = cluster.status.as_ref().and_then(|status| status.observed_generation);
         // Balancing still waits in the reconciliation that deletes a broker's last object, and must resume in the next.
-        let is_waiting = || cluster_condition(&cluster, "Balanced") == "Unknown/Waiting";
+        let is_waiting = || json!(cluster.status).to_string().contains("automatic balancing is waiting for");
         if observed == Some(generation) && cluster_condition(&cluster, "Ready") == "True/Reconciled" && !is_waiting() {
             return;
         }

@@ -123,7 +123,7 @@ pub struct ClusterStatus {
 /// What the operator has last decided about the load and the volumes of the brokers.
 #[derive(Clone, Debug, Default, Serialize, JsonSchema)]
 pub struct Balancing {
-    /// The verdict as one word, such as `Complete`, `Moving` or `HotPartition`.
+    /// The verdict as one word, such as `Complete`, `Moving` or `Uneven`.
     pub reason: String,
     /// The verdict as a sentence, including the next step.
     pub message: Option<String>,

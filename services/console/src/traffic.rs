@@ -152,7 +152,7 @@ fn busiest(traffic: &ClusterTraffic, current: TrafficOrder) -> Markup {
 fn balancing(state: &Balancing) -> Markup {
     let tone = match &*state.reason {
         "Complete" => Tone::Good,
-        "Measuring" | "Waiting" | "Moving" => Tone::Neutral,
+        "Waiting" | "Moving" => Tone::Neutral,
         _ => Tone::Warning,
     };
     let rows = state.moves.iter().map(|moved| [moved.description.render(), optional(moved.time_ms.map(ago))]);

@@ -38,17 +38,15 @@ pub fn rule_name(rule: Rule) -> &'static str {
 pub fn condition_status(reason: &str) -> Option<ConditionStatus> {
     match reason {
         "Complete" => Some(ConditionStatus::True),
-        "Measuring" | "Waiting" => Some(ConditionStatus::Unknown),
-        MOVING | "NoSpace" | "HotPartition" | "NeedsReplicaMoves" | "LimitReached" | "Constrained" => {
-            Some(ConditionStatus::False)
-        }
+        "Waiting" => Some(ConditionStatus::Unknown),
+        MOVING | "Uneven" | "NoSpace" => Some(ConditionStatus::False),
         _ => None,
     }
 }
 
 /// Whether a person should look at a verdict with this reason.
 pub fn needs_attention(reason: &str) -> bool {
-    matches!(reason, "NoSpace" | "HotPartition" | "LimitReached")
+    matches!(reason, "Uneven" | "NoSpace")
 }
 
 /// The rules and brokers that have not reached their goal. Skips entries that cannot be parsed.

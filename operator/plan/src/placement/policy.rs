@@ -119,8 +119,20 @@ pub enum Verdict {
 }
 
 impl Verdict {
-    /// The reason of the condition `Balanced`.
+    /// The reason of the condition `Balanced`. Verdicts share a reason unless a reader has to react differently, and the
+    /// message gives the cause.
     pub fn reason(&self) -> &'static str {
+        match self {
+            Self::Even | Self::Waiting(_) | Self::Moving(_) | Self::NoSpace(_) => self.name(),
+            Self::Measuring(_) => "Waiting",
+            Self::HotPartition(_) | Self::NeedsReplicaMoves(_) | Self::LimitReached(_) | Self::Constrained(_) => {
+                "Uneven"
+            }
+        }
+    }
+
+    /// A name that differs for each kind of verdict.
+    pub fn name(&self) -> &'static str {
         match self {
             Self::Even => "Complete",
             Self::Measuring(_) => "Measuring",

@@ -13,7 +13,7 @@ pub(super) fn reason_after(mut layout: Layout, change: fn(&mut LayoutPartition))
     layout.partitions.iter_mut().for_each(change);
     let step = automatic_step(&layout, &everything());
     assert_eq!(step.moves, []);
-    step.verdict.reason()
+    step.verdict.name()
 }
 
 #[test]
@@ -45,7 +45,7 @@ fn below_the_trigger_a_cluster_stays_uneven_only_while_no_move_would_help() {
             .map(|(index, replicas)| busy(index, &replicas, 1000)),
     );
     let reason =
-        |layout: &Layout, was_uneven| automatic_step(layout, &Policy { was_uneven, ..everything() }).verdict.reason();
+        |layout: &Layout, was_uneven| automatic_step(layout, &Policy { was_uneven, ..everything() }).verdict.name();
     assert_eq!(reason(&layout, true), "Complete");
     layout.partitions.iter_mut().for_each(|partition| partition.is_pinned = true);
     assert_eq!([false, true].map(|was_uneven| reason(&layout, was_uneven)), ["Complete", "Constrained"]);
@@ -63,7 +63,7 @@ fn locks_and_cordons_limit_the_moves() {
 fn a_broker_goes_on_to_its_goal_after_the_daily_bound() {
     let mut layout = skewed();
     let spent = |leader_moves| Policy { spent: Spent { leader_moves, ..Spent::default() }, ..everything() };
-    assert_eq!(automatic_step(&layout, &spent(300)).verdict.reason(), "LimitReached");
+    assert_eq!(automatic_step(&layout, &spent(300)).verdict.name(), "LimitReached");
     let step = automatic_step(&layout, &spent(297));
     step.moves.iter().for_each(|next| layout.apply(next));
     assert_eq!(automatic_step(&layout, &everything()), Step::default());
@@ -89,7 +89,7 @@ fn work_begins_at_the_floor_and_is_given_up_at_half_of_it() {
 fn replicas_are_copied_one_at_a_time_and_only_if_allowed() {
     let mut layout = measured(2, (0..20).map(|index| busy(index, &[0], 1_000_000)));
     let forbidden = automatic_step(&layout, &Policy { moves_replicas: false, ..everything() });
-    assert_eq!(forbidden.verdict.reason(), "NeedsReplicaMoves");
+    assert_eq!(forbidden.verdict.name(), "NeedsReplicaMoves");
     assert_eq!(reason_after(layout.clone(), |state| state.load.copied_ms_ago = Some(23 * HOUR_MS)), "Waiting");
     assert_eq!(reason_after(layout.clone(), |state| state.load.rack_reads = 3_000_000), "Constrained");
     let step = automatic_step(&layout, &everything());

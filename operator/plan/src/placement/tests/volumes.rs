@@ -68,7 +68,7 @@ fn a_partition_that_fits_on_a_target_fits_into_the_daily_bound() {
         automatic_step(&filled(&[42; 2], 0), &Policy { spent, ..everything() })
     };
     assert_eq!(after(33).charge.volume_bytes, 42 * GIB);
-    assert_eq!((after(34).moves.len(), after(34).verdict.reason()), (0, "LimitReached"));
+    assert_eq!((after(34).moves.len(), after(34).verdict.name()), (0, "LimitReached"));
 }
 
 #[test]

@@ -98,7 +98,7 @@ impl Run {
     }
 
     pub(super) fn check_verdict(&self, reason: &str) -> Result<()> {
-        ensure!(self.verdict.reason() == reason, "the verdict is {:?} instead of {reason}", self.verdict);
+        ensure!(self.verdict.name() == reason, "the verdict is {:?} instead of {reason}", self.verdict);
         Ok(())
     }
 
@@ -143,7 +143,7 @@ impl Run {
             let at = self.cluster.position(topic, *index);
             self.cluster.partitions[at].elect_preferred_leader(&self.cluster.brokers);
         }
-        *self.counts.entry(step.verdict.reason().into()).or_default() += 1;
+        *self.counts.entry(step.verdict.name().into()).or_default() += 1;
         self.policy.was_uneven = step.verdict.is_uneven(self.policy.was_uneven);
         (self.policy.unfinished, self.verdict) = (step.unfinished, step.verdict);
         Ok(())

@@ -168,7 +168,7 @@ impl World {
             Disturbance::Silence => {
                 self.loads(|loads| loads.silent = Some(1));
                 self.run_rounds(Some("a broker's silence")).await?;
-                self.check_balanced("Unknown/Measuring").await?;
+                self.check_waits_for("broker 1 has not reported").await?;
                 self.loads(|loads| loads.silent = None);
             }
             Disturbance::Scale => {
@@ -187,7 +187,7 @@ impl World {
             Disturbance::PauseRebalance => {
                 self.edit(json!({"rebalance": {"paused": true}})).await?;
                 self.run_rounds(Some("a pause")).await?;
-                self.check_balanced("Unknown/Waiting").await?;
+                self.check_waits_for("is paused").await?;
                 self.edit(json!({"rebalance": {"paused": null}})).await?;
             }
             Disturbance::AutoGrow => {
@@ -239,6 +239,13 @@ impl World {
     async fn check_balanced(&self, expected: &str) -> Result<()> {
         let found = cluster_condition(&self.test.cluster(NAME).await, "Balanced");
         ensure!(found == expected, "Balanced is {found} instead of {expected}");
+        Ok(())
+    }
+
+    async fn check_waits_for(&self, cause: &str) -> Result<()> {
+        self.check_balanced("Unknown/Waiting").await?;
+        let message = automatic(&self.test.cluster(NAME).await).message.unwrap_or_default();
+        ensure!(message.contains(cause), "{cause:?} is not in the message of Balanced: {message}");
         Ok(())
     }
 
@@ -362,7 +369,7 @@ impl World {
             let (status, verdict) = (live.status.as_ref().context("no status")?, automatic(&live).reason);
             let is_settled = status.observed_generation == live.metadata.generation
                 && cluster_condition(&live, "Ready") == ready
-                && !["", "Measuring", "Waiting", "Moving"].contains(&&*verdict)
+                && !["", "Waiting", "Moving"].contains(&&*verdict)
                 && !layout.partitions.iter().any(LayoutPartition::is_moving)
                 && need.is_none_or(|need| verdict == "Complete" && is_relieved(need, &layout));
             if is_settled {
