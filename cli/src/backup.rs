@@ -100,6 +100,9 @@ struct Source {
     /// Id of the cluster, if the bucket contains several.
     #[arg(long, value_name = "ID", allow_hyphen_values = true, value_parser = ClusterId::new)]
     cluster_id: Option<ClusterId>,
+    /// Namespace and name of the Cluster, if the bucket contains several. Unlike the id, they stay the same in a restore.
+    #[arg(long, value_name = "NAMESPACE/NAME", conflicts_with = "cluster_id")]
+    cluster_name: Option<String>,
     /// Number of the snapshot; `describe` and `verify` take the newest with a consistent cut by default.
     #[arg(long, value_name = "NUMBER")]
     snapshot: Option<u64>,
@@ -145,6 +148,7 @@ impl Source {
     fn choice(&self, moment: &Moment) -> RestoreChoice {
         RestoreChoice {
             cluster_id: self.cluster_id.clone(),
+            cluster_name: self.cluster_name.clone(),
             snapshot: self.snapshot,
             at_ms: moment.at,
             takes_newest: moment.newest,
@@ -196,17 +200,30 @@ async fn list(backups: &Backups, source: &Source, range: &ListedRange, output: O
     };
     let max_count = (!range.all).then_some(DEFAULT_LISTED_SNAPSHOTS);
     let filter = SnapshotFilter { number: source.snapshot, since_ms: range.since, until_ms: range.until, max_count };
-    let (mut all, mut incomplete) = (Vec::new(), Vec::new());
+    let (mut all, mut incomplete, mut named) = (Vec::new(), Vec::new(), Vec::new());
     for cluster in &clusters {
+        let identity = match backups.identify(cluster).await {
+            Err(error @ BackupError::Store(_)) => return Err(error.into()),
+            // The list shows the damaged snapshots.
+            identity => identity.ok().flatten(),
+        };
+        let name = identity.as_ref().map(|found| found.lineage.name.clone());
+        if source.cluster_name.is_some() && source.cluster_name != name {
+            continue;
+        }
+        named.extend(identity);
         let listed = backups.snapshots(cluster, &filter).await?;
         incomplete.extend(listed.has_more.then_some(cluster));
-        all.extend(listed.snapshots.into_iter().map(|snapshot| Snapshot::new(cluster, snapshot)));
+        all.extend(listed.snapshots.into_iter().map(|snapshot| Snapshot::new(cluster, snapshot).named(name.clone())));
     }
     ensure!(
         !all.is_empty(),
         "found no snapshot; check the options, and that the URL is the one to which the cluster uploads"
     );
     output::print_result(output, &all, |all| Snapshot::table(all))?;
+    for backup in &named {
+        output::note(&report::describe_lineage(backup, &named));
+    }
     for cluster in incomplete {
         output::note(&format!(
             "Cluster {cluster} has older snapshots than these {DEFAULT_LISTED_SNAPSHOTS}; --until TIME or --all shows them."

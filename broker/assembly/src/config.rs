@@ -4,6 +4,7 @@
 //!
 //! ```yaml
 //! clusterId: Fb3pXaYpTjOBkB1mPZ0u8g      # required; 1 to 64 characters of [A-Za-z0-9_-]
+//! clusterName: shop/orders               # optional; snapshots record it, and it outlives the id in a restore
 //! brokerId: 0                            # required; 0 or above
 //! dataFolder: /var/lib/odradek           # required; must not be shared by brokers
 //! listeners:                             # required; names are unique
@@ -64,10 +65,14 @@
 //!   store: {url: s3://records/old}       # required; the keys of tieredStorage; this store is only read
 //!   brokers: 3                           # required; the restore waits for this number of brokers
 //!   clusterId: abc                       # optional if the store holds the backup of only one cluster
+//!   clusterName: shop/orders             # optional, instead of clusterId; the current backup of this name
 //!   snapshot: 12                         # optional; default: the newest one with a consistent cut
 //!   at: 2026-08-01T12:00:00Z             # optional, instead of snapshot and newest; the last cut up to this time
 //!   newest: false                        # optional; true takes the snapshot's newest data instead of its cut
 //!   acceptLoss: false                    # optional; true continues without missing or damaged objects
+//!   mode: requested                      # optional; automatic and ask look for the cluster's own name, and may start empty
+//!   ignore: [abc]                        # optional; ids of clusters with the cluster's own name whose backups do not count
+//!   requestId: x                         # optional; stored with the restore, and reported afterwards
 //! memoryLimitBytes: 536870912            # optional; default: the cgroup's limit, else the machine's memory
 //! workerThreads: 2                       # optional; default: the cores this process may use
 //! bootIdFile: /srv/boot-id               # optional; for tests; default: the kernel's, which changes with each boot
@@ -79,6 +84,7 @@
 //!   auto.create.topics.enable: false
 //! ```
 mod listener;
+mod restore;
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -91,7 +97,8 @@ use odradek_model::{BACKUP_ENABLE, ClusterId, TIERED_STORAGE_ENABLE};
 use odradek_objects::ObjectStore;
 use odradek_peers::ClusterSecret;
 use odradek_quorum::ControllerLease;
-use odradek_tiering_tasks::backups::{RestoreChoice, parse_time};
+use odradek_tiering_tasks::backups::{MAX_CLUSTER_NAME_BYTES, RestoreMode};
+use restore::FileRestoreFrom;
 use serde::Deserialize;
 
 pub use listener::{ListenerConfig, SaslConfig, TlsConfig, TokenConfig, TokenKeySource};
@@ -100,6 +107,7 @@ pub use odradek_net::tls::ClientAuth;
 pub use odradek_objects::{StoreConfig, StoreUrl};
 pub use odradek_security::principal_mapping::PrincipalMapping;
 pub use odradek_security::sasl::{SaslMechanism, ScramMechanism};
+pub use restore::RestoreFrom;
 
 /// Maximum size of the configuration file, a thousand times the usual size.
 pub const MAX_FILE_BYTES: usize = 1024 * 1024;
@@ -152,6 +160,8 @@ pub struct Config {
     pub coordination: Coordination,
     /// The object store. Without one, no topic can be tiered.
     pub tiered_storage: Option<TieredStorage>,
+    /// The name that the snapshots in the store record.
+    pub cluster_name: Option<String>,
     /// The backup with which a new cluster begins. It has no effect on a cluster that began without it.
     pub restore_from: Option<RestoreFrom>,
     /// Memory from which the budgets derive; `None` detects the limit of the process.
@@ -221,17 +231,6 @@ pub enum TieredStorage {
     Injected(Arc<dyn ObjectStore>),
 }
 
-/// The backup from which a new cluster is restored.
-#[derive(Debug, Clone)]
-pub struct RestoreFrom {
-    /// The store that holds the backup. It may be the new cluster's own store.
-    pub store: TieredStorage,
-    /// Which snapshot of which cluster to restore, and whether to continue without unreadable objects.
-    pub choice: RestoreChoice,
-    /// The number of brokers that must be active before the restored partitions are placed.
-    pub brokers: usize,
-}
-
 /// Format and level of log output.
 #[derive(Debug, Clone, Default, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
@@ -261,6 +260,7 @@ pub enum LogFormat {
 #[expect(clippy::struct_field_names, reason = "fields have the names of the keys")]
 struct File {
     cluster_id: String,
+    cluster_name: Option<String>,
     broker_id: i32,
     data_folder: PathBuf,
     listeners: Vec<FileListener>,
@@ -299,43 +299,6 @@ struct FileKubernetes {
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 struct FileLocal {
     lease_file: PathBuf,
-}
-
-#[derive(Debug, Deserialize)]
-#[serde(rename_all = "camelCase", deny_unknown_fields)]
-struct FileRestoreFrom {
-    store: StoreConfig,
-    brokers: usize,
-    cluster_id: Option<String>,
-    snapshot: Option<u64>,
-    at: Option<String>,
-    #[serde(default)]
-    newest: bool,
-    #[serde(default)]
-    accept_loss: bool,
-}
-
-impl FileRestoreFrom {
-    fn parse(self) -> Result<RestoreFrom, ConfigError> {
-        let cluster_id = self.cluster_id.as_deref().map(ClusterId::new).transpose();
-        let cluster_id = cluster_id.map_err(|error| invalid("restoreFrom.clusterId", error.to_string()))?;
-        let wrong_time = |problem: &str| invalid("restoreFrom.at", problem.to_owned());
-        if self.at.is_some() && (self.snapshot.is_some() || self.newest) {
-            return Err(wrong_time("cannot be combined with snapshot or newest"));
-        }
-        // A duration is not accepted, since it would mean another time after each restart.
-        let parse = |text| {
-            parse_time(text).ok_or_else(|| wrong_time("expected a time with a zone, as in 2026-08-01T12:00:00Z"))
-        };
-        let choice = RestoreChoice {
-            cluster_id,
-            snapshot: self.snapshot,
-            at_ms: self.at.as_deref().map(parse).transpose()?,
-            takes_newest: self.newest,
-            accepts_loss: self.accept_loss,
-        };
-        Ok(RestoreFrom { store: TieredStorage::Configured(self.store), choice, brokers: self.brokers })
-    }
 }
 
 /// A value under `config:`. Every YAML type becomes the text that Kafka would read from a properties file.
@@ -419,6 +382,7 @@ impl Config {
             cluster_secret: None,
             coordination,
             tiered_storage: file.tiered_storage.map(TieredStorage::Configured),
+            cluster_name: file.cluster_name,
             restore_from: file.restore_from.map(FileRestoreFrom::parse).transpose()?,
             memory_limit_bytes: file.memory_limit_bytes,
             worker_threads: file.worker_threads,
@@ -451,13 +415,20 @@ impl Config {
         }
     }
 
-    /// Checks `remote.log.backup.enable` and `restoreFrom`.
+    /// Checks `remote.log.backup.enable`, `clusterName` and `restoreFrom`.
     fn check_backup(&self) -> Result<(), ConfigError> {
         let lacks_store = |key| invalid(key, "needs an object store; add tieredStorage, or remove this key".to_owned());
         if self.tiered_storage.is_none() && self.settings.number(BACKUP_ENABLE) != 0 {
             return Err(lacks_store(BACKUP_ENABLE));
         }
+        if self.cluster_name.as_ref().is_some_and(|name| !(1..=MAX_CLUSTER_NAME_BYTES).contains(&name.len())) {
+            return Err(invalid("clusterName", format!("1 to {MAX_CLUSTER_NAME_BYTES} bytes are allowed")));
+        }
         let Some(restore) = &self.restore_from else { return Ok(()) };
+        let has_own_backup = self.cluster_name.is_some() && self.settings.number(BACKUP_ENABLE) != 0;
+        if restore.policy.mode != RestoreMode::Requested && !has_own_backup {
+            return Err(invalid("restoreFrom.mode", format!("needs clusterName and {BACKUP_ENABLE}=true")));
+        }
         if self.tiered_storage.is_none() {
             return Err(lacks_store("restoreFrom"));
         }
@@ -543,6 +514,8 @@ pub fn host_and_port(key: &str, text: &str) -> Result<(String, u16), ConfigError
 
 #[cfg(test)]
 mod tests {
+    use odradek_tiering_tasks::backups::RestoreChoice;
+
     use super::*;
 
     const GOOD: &str = "
@@ -642,6 +615,9 @@ config:
             (format!("{GOOD}  {BACKUP_ENABLE}: true"), BACKUP_ENABLE),
             (with_restore("brokers: 1").replace("tieredStorage", "#"), "restoreFrom: needs an object store"),
             (with_restore("brokers: 1").replace("old'", "old', endpoint: minio"), "restoreFrom.store: the endpoint"),
+            (with_restore("brokers: 1, mode: automatic"), "restoreFrom.mode: needs clusterName"),
+            (with_restore("brokers: 1, ignore: [a/b]"), "restoreFrom.ignore"),
+            (format!("{GOOD}clusterName: {}", "n".repeat(256)), "clusterName: 1 to 255"),
             (with_restore("brokers: 0"), "restoreFrom.brokers"),
             (with_restore("brokers: 1, clusterId: a/b"), "restoreFrom.clusterId"),
             (with_restore("brokers: 1, at: 15m"), "restoreFrom.at: expected a time"),

@@ -150,7 +150,7 @@ kinds! {
     TieredTopic(TieredTopicRecord) = 25, fields [1, 2];
     DeletedTieredTopic(DeletedTieredTopicRecord) = 26, fields [1, 2, 3, 4, 5, 6];
     TieredCluster(TieredClusterRecord) = 27, fields [1, 2, 3, 4, 5, 6, 7, 8];
-    ClusterRestore(ClusterRestoreRecord) = 28, fields [1, 2, 3, 4, 5, 6, 7, 8];
+    ClusterRestore(ClusterRestoreRecord) = 28, fields [1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 15];
     TopicRestore(TopicRestoreRecord) = 29, fields [1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13];
 }
 

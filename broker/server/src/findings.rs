@@ -8,6 +8,7 @@ mod backup;
 
 use std::cmp::Reverse;
 
+use odradek_metadata::Image;
 use odradek_replication_tasks::folder::SetAsideDirectory;
 use odradek_replication_tasks::{DamagedReplica, RepairState, Stall};
 use odradek_status_api::TieredStorageView;
@@ -17,6 +18,15 @@ use crate::broker::Broker;
 
 /// Maximum number of characters in the reason of a damage, which can quote an error with several paths.
 const MAX_REASON_LENGTH: usize = 300;
+
+/// An image without a cluster id is older than the metadata on the volume, and proves nothing.
+fn is_bucket_unused(image: &Image) -> bool {
+    let mut states = image.topics().flat_map(|topic| topic.bucket_states());
+    image.cluster_id().is_some()
+        && image.bucket().highest_number() == 0
+        && image.bucket_conflict().is_none()
+        && states.all(|(_, state)| state.objects.is_none())
+}
 
 impl Broker {
     /// The findings at this moment. Visits each replica once, without its lock unless it refuses a truncation.
@@ -89,6 +99,7 @@ impl Broker {
             conflict_reason: conflict.map(|conflict| conflict.reason.to_string()),
             problems: status.problems,
             snapshot_interval_ms: controller.map(interval_of),
+            is_unused: is_bucket_unused(&self.image()),
         })
     }
 

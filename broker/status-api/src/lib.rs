@@ -65,6 +65,12 @@ pub struct RestoreView {
     pub total: u64,
     /// What keeps the restore from continuing, and how to resolve it.
     pub problem: Option<String>,
+    /// What the restore does before its counted work begins. Only the active controller knows it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub note: Option<String>,
+    /// The `restoreFrom.requestId` of the configuration that has selected the backup. Empty before the backup is copied.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub request_id: String,
     /// The id of the cluster that wrote the backup.
     pub source_cluster_id: String,
     /// The number of the restored snapshot.
@@ -100,6 +106,9 @@ pub struct TieredStorageView {
     /// The active controller's `remote.log.snapshot.interval.ms`, assuming that all configuration files agree on it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub snapshot_interval_ms: Option<i64>,
+    /// Whether the metadata refers to no snapshot and no object, so that the cluster would lose nothing together with its bucket.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_unused: bool,
 }
 
 /// What keeps the replicas of a partition from being elected. Each list contains broker ids, and a broker can be in several.

@@ -5,6 +5,7 @@
 //! `snapshots` chooses and reads the snapshot, and `walk` checks the objects. A restore uses the same two modules, so
 //! [`Backups::verify`] finds any damage that would stop it.
 pub(crate) mod download;
+mod names;
 pub(crate) mod parallel;
 pub(crate) mod snapshots;
 pub(crate) mod walk;
@@ -18,8 +19,8 @@ use odradek_metadata::{BrokerSettings, Image, TopicImage};
 use odradek_model::{BrokerId, ClusterId, Offset, TRANSACTIONS_TOPIC, Timestamp, TopicIdPartition};
 use odradek_objects::{ObjectStore, StoreUrl};
 use odradek_platform::clock::Clock;
-pub use odradek_tiering::bucket_manager::SnapshotKind;
 use odradek_tiering::bucket_manager::max_snapshot_bytes;
+pub use odradek_tiering::bucket_manager::{MAX_CLUSTER_NAME_BYTES, NamedBackup, SnapshotKind};
 
 use self::parallel::in_parallel;
 use self::snapshots::{Snapshot, SnapshotReader};
@@ -41,8 +42,10 @@ const VERIFY_MEMORY_BYTES: usize = 128 << 20;
 /// Selects a backup in a store.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct RestoreChoice {
-    /// The cluster that has written the backup. It may be omitted if the store contains only one.
+    /// The cluster that has written the backup. It may be omitted if the store contains only one, or if that one has replaced all others.
     pub cluster_id: Option<ClusterId>,
+    /// Selects the current backup of this name. It is ignored if there is a `cluster_id`.
+    pub cluster_name: Option<String>,
     /// The number of the snapshot. The default is the newest one that has a cut.
     pub snapshot: Option<u64>,
     /// Selects the newest cut whose recovery point is not after this time. It is ignored if there is a `snapshot`.
@@ -83,6 +86,29 @@ pub struct SnapshotList {
     pub has_more: bool,
 }
 
+/// What makes a new cluster restore a backup.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub enum RestoreMode {
+    /// A person has asked for the backup that the choice selects. The cluster waits while there is none.
+    #[default]
+    Requested,
+    /// The cluster restores the current backup of its own name, and starts empty if there is none.
+    Automatic,
+    /// The cluster starts empty if its name has no backup, and otherwise waits for a person.
+    Ask,
+}
+
+/// How a new cluster treats the backups of its own name in its own store.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct RestorePolicy {
+    /// What makes the cluster restore a backup.
+    pub mode: RestoreMode,
+    /// The clusters whose backups neither are restored by themselves nor keep this cluster waiting.
+    pub ignored: Vec<ClusterId>,
+    /// A text that is stored with the restore, so that its author can tell later whether this request was carried out.
+    pub request_id: String,
+}
+
 /// The backup from which a new cluster is restored.
 #[derive(Clone, Debug)]
 pub struct RestoreSource {
@@ -92,6 +118,8 @@ pub struct RestoreSource {
     pub copy_url: Option<StoreUrl>,
     /// Selects the backup.
     pub choice: RestoreChoice,
+    /// How to treat the backups of the cluster's own name.
+    pub policy: RestorePolicy,
     /// The number of brokers that must be active before the restore begins.
     pub brokers: usize,
     /// Whether the cluster's own store is a directory, whose objects compete with the logs for space.
@@ -108,6 +136,8 @@ pub struct RestoreProgress {
     pub total: u64,
     /// The obstacle that holds the restore up. Waiting for brokers or downloads is not an obstacle.
     pub problem: Option<String>,
+    /// What the restore does before its counted work begins.
+    pub note: Option<String>,
 }
 
 /// Why a backup could not be opened or checked.
@@ -345,10 +375,7 @@ impl Backups {
 
     /// Chooses the cluster and the snapshot, and reads the snapshot.
     pub(crate) async fn open(&self, choice: &RestoreChoice) -> Result<Backup, BackupError> {
-        let cluster = match &choice.cluster_id {
-            Some(cluster) => cluster.clone(),
-            None => self.only_cluster().await?,
-        };
+        let cluster = self.select_cluster(choice).await?;
         let reader = self.reader(&cluster);
         let snapshot = reader.choose(choice).await?;
         Ok(Backup { cluster, bucket: reader.bucket, snapshot })
@@ -401,31 +428,6 @@ impl Backups {
         };
         let listed = self.reader(&cluster).list(None).await?;
         Ok((!listed.is_empty()).then_some(cluster))
-    }
-
-    async fn only_cluster(&self) -> Result<ClusterId, BackupError> {
-        let mut clusters = self.clusters().await?;
-        if clusters.len() <= 1 {
-            let advice = "the store contains no backup; use the URL of the old cluster's store, without a cluster id";
-            return clusters.pop().ok_or_else(|| BackupError::Choice(advice.to_owned()));
-        }
-        let mut names = Vec::new();
-        for cluster in clusters.iter().take(MAX_NAMED_CLUSTERS) {
-            let newest = self.reader(cluster).describe_newest(1).await?.pop();
-            names.push(match newest.filter(|newest| newest.problem.is_none()) {
-                Some(newest) => {
-                    let minutes = self.clock.now_ms().saturating_sub(newest.created_ms).max(0) / 60_000;
-                    format!("{cluster} (last snapshot {} h {} min ago)", minutes / 60, minutes % 60)
-                }
-                None => format!("{cluster} (last snapshot unusable)"),
-            });
-        }
-        Err(BackupError::Choice(format!(
-            "the store contains the backups of {} clusters, which `odradek backup list` shows; specify the cluster \
-             id: {}",
-            clusters.len(),
-            names.join(", ")
-        )))
     }
 }
 

@@ -160,6 +160,11 @@ impl Bucket {
         }
     }
 
+    /// The store of which this is a part.
+    pub(crate) fn store(&self) -> Arc<dyn ObjectStore> {
+        Arc::clone(&self.store)
+    }
+
     /// Lets listings, uploads and deletions fail until the check has passed. Reads need no check, since they only follow
     /// a listing or the cluster's own metadata.
     pub(crate) fn with_format_check(self, format_check: Option<impl Precondition + 'static>) -> Self {

@@ -68,6 +68,8 @@ pub struct ManagerParts {
     /// The source of the ids of snapshots and bucket conflicts.
     pub random: Arc<dyn Random>,
     pub(crate) steps: Arc<dyn Steps>,
+    /// The name that the snapshots record.
+    pub(crate) cluster_name: Option<String>,
     /// The backup from which a new cluster is restored.
     pub(crate) restore: Option<RestoreSource>,
     /// The memory for the objects that a restore checks and copies.
@@ -353,7 +355,7 @@ impl BucketManager {
                      set {ADOPT_STALL_ID} to this id to adopt its records, which gives up any other records that this \
                      cluster has written at their offsets; if this cluster is the original and has lost nothing, set \
                      {RESUME_STALL_ID} instead; an adoption also gives up the newer backup of topics that are not \
-                     tiered, whereas a new cluster with restoreFrom keeps it"
+                     tiered, whereas a restore into a new cluster keeps it"
                 );
                 adoption::run(self, id).await;
             } else {

@@ -47,6 +47,8 @@ pub struct TieringOptions {
     pub probes_when_unused: bool,
     /// The runtime for all tasks of tiered storage.
     pub runtime: Handle,
+    /// The name that the snapshots record, by which a new cluster finds the backup of its predecessor.
+    pub cluster_name: Option<String>,
     /// The backup from which a new cluster is restored.
     pub restore: Option<RestoreSource>,
 }
@@ -136,7 +138,7 @@ impl Tiering {
             random,
             failure,
         } = parts;
-        let TieringOptions { store, url, memory_bytes, probes_when_unused, runtime, restore } = options;
+        let TieringOptions { store, url, memory_bytes, probes_when_unused, runtime, cluster_name, restore } = options;
         let replicas = Arc::clone(&replica_manager.replicas);
         let format_check = url.map(|url| {
             let backups = Backups::new(Arc::clone(&store), &settings, Arc::clone(&replicas.clock));
@@ -190,6 +192,7 @@ impl Tiering {
             clock: Arc::clone(&context.replicas.clock),
             random: Arc::clone(&context.random),
             steps: steps.clone(),
+            cluster_name,
             restore,
             memory_bytes: memory_bytes / 4,
         });

@@ -22,6 +22,7 @@ mod findings;
 mod full_scan;
 mod history;
 mod history_cost;
+mod lineage;
 mod rounds;
 mod snapshot;
 
@@ -34,10 +35,11 @@ pub use findings::{Findings, Problem};
 pub use full_scan::{FullScan, ScanStep};
 pub use history::{AgedSnapshot, History, HistorySettings, KeptSnapshots, MAX_HISTORY_SNAPSHOTS};
 pub use history_cost::HistoryCost;
+pub use lineage::{Lineage, MAX_CLUSTER_NAME_BYTES, NamedBackup};
 pub use rounds::{RoundPlan, Rounds};
 pub use snapshot::{
-    SNAPSHOT_HEADER_BYTES, SnapshotHeader, SnapshotKind, decode_cut, decode_snapshot, decode_snapshot_header,
-    encode_snapshot, max_snapshot_bytes, snapshot_format,
+    MAX_LINEAGE_END, SNAPSHOT_HEADER_BYTES, SnapshotHeader, SnapshotKind, decode_cut, decode_lineage, decode_snapshot,
+    decode_snapshot_header, encode_snapshot, max_snapshot_bytes, snapshot_format,
 };
 
 #[cfg(test)]

@@ -76,4 +76,6 @@ pub enum PlantedBug {
     RestoreSkipsLowering,
     /// A restored cluster hands out the producer ids that its source may have used after the snapshot.
     RestoreKeepsProducerIds,
+    /// A new cluster starts empty if the search for the backup of its name fails.
+    FailedSearchFindsNoBackup,
 }

@@ -3,7 +3,7 @@
 use std::fmt::Write as _;
 use std::ops::Range;
 
-use odradek_assembly::backups::{Loss, SnapshotInfo, TopicBackup, Verified, format_time};
+use odradek_assembly::backups::{Loss, NamedBackup, SnapshotInfo, TopicBackup, Verified, format_time};
 use odradek_model::{ClusterId, Offset, Timestamp};
 use serde::Serialize;
 
@@ -14,6 +14,9 @@ use crate::output::{self, count, escaped, or_dash, size, time};
 #[serde(rename_all = "camelCase")]
 pub(super) struct Snapshot {
     cluster_id: String,
+    /// Only `list` looks the name up.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    cluster_name: Option<String>,
     number: u64,
     created_ms: Option<Timestamp>,
     recovery_point_ms: Option<Timestamp>,
@@ -25,12 +28,17 @@ impl Snapshot {
     pub(super) fn new(cluster: &ClusterId, snapshot: SnapshotInfo) -> Self {
         Self {
             cluster_id: cluster.to_string(),
+            cluster_name: None,
             number: snapshot.number,
             created_ms: (snapshot.created_ms > 0).then_some(snapshot.created_ms),
             recovery_point_ms: snapshot.recovery_point_ms,
             bucket_conflict: snapshot.has_conflict,
             problem: snapshot.problem,
         }
+    }
+
+    pub(super) fn named(self, cluster_name: Option<String>) -> Self {
+        Self { cluster_name, ..self }
     }
 
     pub(super) fn table(snapshots: &[Self]) -> String {
@@ -54,6 +62,17 @@ impl Snapshot {
         }
         text + "\n"
     }
+}
+
+/// A sentence that says whose backup this is, and whether a restore by name would choose it.
+pub(super) fn describe_lineage(backup: &NamedBackup, all: &[NamedBackup]) -> String {
+    let role = match (backup.lineage.is_plan, backup.is_outdated(all)) {
+        (true, _) => "an unfinished restore",
+        (false, true) => "a replaced backup",
+        (false, false) => "a current backup",
+    };
+    let source = backup.lineage.source.as_ref().map(|(id, _)| format!(", which began with the backup of cluster {id}"));
+    format!("Cluster {} has {role} of {}{}.", backup.cluster, escaped(&backup.lineage.name), source.unwrap_or_default())
 }
 
 /// The result of `describe`.

@@ -109,7 +109,7 @@ impl Plan {
         if let Some(store) = &store {
             store.check_unchanged(folder)?;
         } else if all_topics || options.restore.is_used() {
-            let option = if all_topics { "--all-topics or allTopics" } else { "--restore-from" };
+            let option = if all_topics { "--all-topics or spec.backup" } else { "--restore-from" };
             return Err(UsageError(format!("{option} cannot be used with {TIERED_STORAGE_ENABLE}=false")).into());
         }
         let advertised = advertised(options)?;
@@ -294,6 +294,7 @@ impl<'a> SharedConfig<'a> {
             settings,
             tiered_storage: self.store.map(|store| TieredStorage::Configured(store.config())),
             restore_from: self.options.restore.source(self.brokers.len().max(1))?,
+            cluster_name: None,
             tiers_new_topics: self.store.is_some() && self.options.tiered_storage.tier_new_topics,
             version: env!("CARGO_PKG_VERSION"),
         };

@@ -2,7 +2,7 @@
 //! The options of `odradek dev` that name a backup to restore.
 use anyhow::Result;
 use clap::Args;
-use odradek_assembly::backups::RestoreChoice;
+use odradek_assembly::backups::{RestoreChoice, RestorePolicy};
 use odradek_assembly::config::{RestoreFrom, StoreConfig, StoreUrl, TieredStorage};
 use odradek_model::ClusterId;
 use odradek_objects::AddressingStyle;
@@ -28,6 +28,9 @@ pub(super) struct RestoreOptions {
     /// Id of the cluster to restore, if the bucket contains several.
     #[arg(long, value_name = "ID", requires = "restore_from", allow_hyphen_values = true, value_parser = ClusterId::new)]
     restore_cluster_id: Option<ClusterId>,
+    /// Restore the current backup of the Cluster with this namespace and name, if the bucket contains several.
+    #[arg(long, value_name = "NAMESPACE/NAME", requires = "restore_from", conflicts_with = "restore_cluster_id")]
+    restore_cluster_name: Option<String>,
     /// Number of the snapshot to restore, from `odradek backup list`; by default the newest with a consistent cut.
     #[arg(long, value_name = "NUMBER", requires = "restore_from")]
     restore_snapshot: Option<u64>,
@@ -62,11 +65,17 @@ impl RestoreOptions {
         store.validate().map_err(|error| UsageError(format!("--restore-from: {error}")))?;
         let choice = RestoreChoice {
             cluster_id: self.restore_cluster_id.clone(),
+            cluster_name: self.restore_cluster_name.clone(),
             snapshot: self.restore_snapshot,
             at_ms: self.at,
             takes_newest: self.newest,
             accepts_loss: self.accept_loss,
         };
-        Ok(Some(RestoreFrom { store: TieredStorage::Configured(store), choice, brokers }))
+        Ok(Some(RestoreFrom {
+            store: TieredStorage::Configured(store),
+            choice,
+            policy: RestorePolicy::default(),
+            brokers,
+        }))
     }
 }

@@ -118,11 +118,11 @@ fn snapshot_with_cut(image: &Image) -> Bytes {
     let states = image.topics().flat_map(|topic| topic.bucket_states()).filter(|(_, state)| state.objects.is_some());
     let ends =
         states.map(|(key, state)| (key, CutEnd { end: state.tiered_end(), stable: state.log_start.0 })).collect();
-    encode_snapshot(image, SNAPSHOT_NAME, 2, true, Some(&Cut { ends, ..Cut::new(1, image.clone().into()) }))
+    encode_snapshot(image, SNAPSHOT_NAME, 2, true, Some(&Cut { ends, ..Cut::new(1, image.clone().into()) }), None)
 }
 
 fn check_round_trip(image: &Image) {
-    let again = decode_snapshot(&encode_snapshot(image, SNAPSHOT_NAME, 0, false, None))
+    let again = decode_snapshot(&encode_snapshot(image, SNAPSHOT_NAME, 0, false, None, None))
         .expect("a broker reads its own snapshot");
     assert_eq!(encoded(&again), encoded(image));
 }
@@ -175,7 +175,7 @@ fn uploaded_snapshot(files: &Files) -> Bytes {
     for record in [Record::from(TieredPartitionRecord::new(key, &state)), deleted.into(), conflict.into()] {
         image.apply_mut(2, &record).expect("a valid record");
     }
-    encode_snapshot(&image, SNAPSHOT_NAME, 0, false, None)
+    encode_snapshot(&image, SNAPSHOT_NAME, 0, false, None, None)
 }
 
 fn open(disk: &SimulatedDisk) -> Option<(MetadataLog, Image)> {

@@ -36,14 +36,17 @@ pub(super) fn options(process: &Process) -> Result<Option<TieringOptions>, Start
     let restore = process.config.restore_from.as_ref().map(|restore| restore_source(own, restore)).transpose()?;
     let is_cloud = matches!(own, TieredStorage::Configured(StoreConfig { url: StoreUrl::Bucket(_), .. }));
     // Wrong credentials should show before a topic depends on them. A store without any stays idle until it is used.
-    let probes_when_unused =
-        is_cloud || matches!(own, TieredStorage::Configured(config) if config.credentials_directory.is_some());
+    // A new cluster with the same name looks for the probes, to see whether this one is still running.
+    let probes_when_unused = is_cloud
+        || process.config.cluster_name.is_some()
+        || matches!(own, TieredStorage::Configured(config) if config.credentials_directory.is_some());
     let runtime = if is_cloud { start_cloud_threads(process)? } else { process.runtime.clone() };
     let url = match own {
         TieredStorage::Configured(config) => Some(config.url.clone()),
         TieredStorage::Injected(_) => None,
     };
-    Ok(Some(TieringOptions { store, url, memory_bytes: process.memory.tiering, probes_when_unused, runtime, restore }))
+    let (memory_bytes, cluster_name) = (process.memory.tiering, process.config.cluster_name.clone());
+    Ok(Some(TieringOptions { store, url, memory_bytes, probes_when_unused, runtime, cluster_name, restore }))
 }
 
 fn restore_source(own: &TieredStorage, restore: &RestoreFrom) -> Result<RestoreSource, ConfigError> {
@@ -61,6 +64,7 @@ fn restore_source(own: &TieredStorage, restore: &RestoreFrom) -> Result<RestoreS
         store: open(&restore.store, "restoreFrom.store")?,
         copy_url,
         choice: restore.choice.clone(),
+        policy: restore.policy.clone(),
         brokers: restore.brokers,
         shares_volume: matches!(own, TieredStorage::Configured(StoreConfig { url: StoreUrl::Directory(_), .. })),
     })

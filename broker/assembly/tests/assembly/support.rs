@@ -46,6 +46,7 @@ pub(crate) fn config(folder: &Path, given: &[(&str, &str)]) -> Config {
         cluster_secret: None,
         coordination: Coordination::SingleBroker,
         tiered_storage: None,
+        cluster_name: None,
         restore_from: None,
         memory_limit_bytes: Some(512 << 20),
         worker_threads: None,

@@ -342,7 +342,7 @@ impl ActiveController {
             // A restore has deferred the resizing of internal topics.
             ControllerCommand::AlterSettings(_)
             | ControllerCommand::UnregisterBroker(_)
-            | ControllerCommand::AlterBackup(AlterBackup::Finish) => {
+            | ControllerCommand::AlterBackup(AlterBackup::Finish | AlterBackup::StartEmpty) => {
                 self.partial_maintenance_at.get_or_insert(now + AFTER_SETTINGS_MS);
             }
             _ => {}

@@ -64,6 +64,8 @@ pub enum AlterBackup {
         /// The source of the plan.
         origin: RestoreOrigin,
     },
+    /// Ends a restore that has found no backup, which lets clients into the empty cluster. It is rejected once there is a plan.
+    StartEmpty,
     /// Loads the next batch of the plan. The downloads begin with the last batch.
     Load {
         /// The snapshot from which the records were read.
@@ -150,6 +152,7 @@ pub(super) fn decide(
             let partitions = partitions.iter().take(MAX_DOWNLOADED_PARTITIONS);
             Ok(complete(partitions.flat_map(|(key, epoch)| refill::end(image, *key, *epoch)).collect()))
         }
+        AlterBackup::StartEmpty => cluster_restore::start_empty(image).map(complete),
         AlterBackup::Finish => cluster_restore::finish(image).map(complete),
         AlterBackup::ChooseSnapshot { id, snapshot, recovery_point_ms, original } => {
             kept_topics::choose_snapshot(image, settings, *id, *snapshot, *recovery_point_ms, original).map(complete)

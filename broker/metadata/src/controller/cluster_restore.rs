@@ -179,6 +179,15 @@ pub(super) fn set_plan(image: &Image, plan: SnapshotName, origin: &RestoreOrigin
     Ok(vec![restore.record()])
 }
 
+pub(super) fn start_empty(image: &Image) -> Result<Vec<Record>, String> {
+    let restore = image.cluster_restore().ok_or(NO_RESTORE)?;
+    match (restore.plan, restore.stage) {
+        (Some(_), _) => Err("the cluster has already copied a backup".to_owned()),
+        (None, RestoreStage::Done) => Ok(Vec::new()),
+        (None, _) => Ok(vec![ClusterRestore { stage: RestoreStage::Done, ..restore.clone() }.record()]),
+    }
+}
+
 pub(super) fn load(
     image: &Image,
     settings: &ControllerSettings,

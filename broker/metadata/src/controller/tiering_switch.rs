@@ -24,7 +24,7 @@ pub(super) fn check_allowed(settings: &ControllerSettings, topic: &TopicName) ->
         return Ok(());
     }
     let reason = "Tiered Storage functionality is disabled in the broker. Before you set remote.storage.enable=true, \
-                  add tieredStorage to the Cluster or to the configuration of each broker.";
+                  add spec.bucket to the Cluster, or tieredStorage to the configuration of each broker.";
     Err(SettingError::Conflict(reason.to_owned()))
 }
 

@@ -68,6 +68,10 @@ pub struct RestoreOrigin {
     pub losses: Vec<String>,
     /// The source's `offsets.retention.minutes`, if that exceeded the default.
     pub offsets_retention_minutes: Option<i64>,
+    /// The number of the source's newest snapshot when the restore read it. A higher one shows that the source has gone on running.
+    pub newest_snapshot: u64,
+    /// The id of the request in the configuration that has selected this backup. Empty if the configuration has none.
+    pub request_id: String,
 }
 
 /// The restore with which a cluster has begun.
@@ -75,7 +79,8 @@ pub struct RestoreOrigin {
 pub struct ClusterRestore {
     /// The stage, which is never `Failed`: the controller retries until a person has removed the obstacle.
     pub stage: RestoreStage,
-    /// The snapshot under this cluster's own id from which the metadata is loaded. It is absent while copying.
+    /// The snapshot under this cluster's own id from which the metadata is loaded. It is absent while copying, and stays
+    /// absent if the cluster has found no backup and has started empty.
     pub plan: Option<SnapshotName>,
     /// Number of the plan's [`RestoreRecords`](crate::RestoreRecords) that are loaded.
     pub loaded: u64,
@@ -95,6 +100,8 @@ impl ClusterRestore {
             recovery_point_ms: self.origin.recovery_point_ms,
             loss_count: self.origin.loss_count,
             losses: first_messages(&self.origin.losses),
+            newest_snapshot: self.origin.newest_snapshot,
+            request_id: shorten(&self.origin.request_id),
             offsets_retention_minutes: self.origin.offsets_retention_minutes,
         })
     }
@@ -259,6 +266,8 @@ impl Image {
                 loss_count: record.loss_count,
                 losses: first_messages(&record.losses),
                 offsets_retention_minutes: record.offsets_retention_minutes,
+                newest_snapshot: record.newest_snapshot,
+                request_id: shorten(&record.request_id),
             },
         }));
         self.keep_unknown("ClusterRestore", "", unknown);

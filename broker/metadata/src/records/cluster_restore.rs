@@ -25,6 +25,10 @@ pub struct ClusterRestoreRecord {
     pub loss_count: u64,
     #[prost(string, repeated, tag = "8")]
     pub losses: Vec<String>,
+    #[prost(uint64, tag = "9")]
+    pub newest_snapshot: u64,
+    #[prost(string, tag = "10")]
+    pub request_id: String,
     #[prost(int64, optional, tag = "15")]
     pub offsets_retention_minutes: Option<i64>,
 }

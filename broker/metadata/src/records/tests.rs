@@ -145,7 +145,9 @@ fn one_of_each() -> Vec<Record> {
             recovery_point_ms: Some(6),
             loss_count: 7,
             losses: vec!["l".into()],
-            offsets_retention_minutes: None,
+            newest_snapshot: 8,
+            request_id: "r".into(),
+            offsets_retention_minutes: Some(9),
         }
         .into(),
         TopicRestoreRecord {

@@ -27,7 +27,7 @@ impl Broker {
     /// The restore with which the cluster began, even after its end. `None` if the cluster began empty.
     pub fn restore_view(&self) -> Option<RestoreView> {
         let image = self.image();
-        let restore = image.cluster_restore()?;
+        let restore = image.cluster_restore().filter(|restore| restore.plan.is_some() || image.is_restoring())?;
         let status = self.tiering.as_ref().and_then(|tiering| tiering.backup_status());
         let has_progress = status.is_some();
         // After the end, the bucket manager's progress describes the restores of single topics.
@@ -38,6 +38,8 @@ impl Broker {
             done: progress.done,
             total: progress.total,
             problem: progress.problem,
+            note: progress.note,
+            request_id: restore.origin.request_id.clone(),
             source_cluster_id: restore.origin.cluster_id.clone(),
             snapshot: restore.origin.snapshot,
             recovery_point_ms: restore.origin.recovery_point_ms,

@@ -197,6 +197,7 @@ impl Folder {
             memory_bytes: 16 << 20,
             probes_when_unused: false,
             runtime: Handle::current(),
+            cluster_name: None,
             restore: None,
         });
         let settings = settings.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned()));

@@ -12,8 +12,8 @@ use odradek_metadata::{Image, RestoreRecords};
 use odradek_model::{BucketState, Offset, SnapshotName, Timestamp, TopicId, TopicIdPartition, check_format};
 use odradek_platform::threads::on_blocking_thread;
 use odradek_tiering::bucket_manager::{
-    CutEnd, SNAPSHOT_HEADER_BYTES, SnapshotHeader, SnapshotKind, decode_cut, decode_snapshot, decode_snapshot_header,
-    snapshot_format,
+    CutEnd, Lineage, MAX_LINEAGE_END, SNAPSHOT_HEADER_BYTES, SnapshotHeader, SnapshotKind, decode_cut, decode_lineage,
+    decode_snapshot, decode_snapshot_header, snapshot_format,
 };
 use odradek_tiering::keys::{ParsedKey, SNAPSHOT_PREFIX, parse_key, snapshot_key};
 
@@ -25,6 +25,8 @@ use crate::bucket::{Bucket, RemoteError};
 const MAX_LISTED_SNAPSHOTS: usize = 1_000_000;
 /// The search for an alternative to an unusable snapshot goes back this far, which covers a bucket conflict of three days.
 const MAX_ALTERNATIVES: usize = 1000;
+/// The search for a cluster's name gives up after this number of unreadable snapshots, which cannot all be damaged by chance.
+const MAX_UNREADABLE_NAMES: usize = 10;
 /// A moment that is this much older than the wanted one gets a warning. With the default interval, two cuts are then missing.
 const MAX_GAP_MS: i64 = 15 * 60_000;
 
@@ -129,6 +131,43 @@ impl SnapshotReader {
     /// Whether the bucket still contains a snapshot with this number.
     pub(crate) async fn contains(&self, number: u64) -> Result<bool, RemoteError> {
         Ok(!self.list(Some(number)).await?.is_empty())
+    }
+
+    /// The number of the newest snapshot, and the lineage in the newest readable one. `None` if the cluster has no name.
+    pub(super) async fn read_lineage(&self) -> Result<Option<(u64, Lineage)>, BackupError> {
+        let (listed, mut failure) = (self.list(None).await?, None);
+        for (index, snapshot) in listed.iter().take(MAX_UNREADABLE_NAMES).enumerate() {
+            match self.lineage_in(*snapshot).await {
+                // A later snapshot shows that the restore has ended, even if it is damaged.
+                Ok(found) => {
+                    let with_number = |found: Lineage| {
+                        (listed[0].name.number, Lineage { is_plan: found.is_plan && index == 0, ..found })
+                    };
+                    return Ok(found.map(with_number));
+                }
+                Err(error @ BackupError::Store(_)) => return Err(error),
+                Err(error) => drop(failure.get_or_insert(error)),
+            }
+        }
+        failure.map_or(Ok(None), Err)
+    }
+
+    async fn lineage_in(
+        &self,
+        ListedSnapshot { name, size, .. }: ListedSnapshot,
+    ) -> Result<Option<Lineage>, BackupError> {
+        let (key, length) = (snapshot_key(name), size.min(MAX_LINEAGE_END as u64));
+        let bytes = self.bucket.with_retries(|| self.bucket.get(&key, 0..length)).await?;
+        let lineage = decode_lineage(&bytes).map_err(|reason| self.unreadable(name, reason))?;
+        if lineage.is_none() {
+            self.read(name, size).await?;
+        }
+        Ok(lineage)
+    }
+
+    /// The number of the newest snapshot, or 0 if there is none.
+    pub(crate) async fn newest_number(&self) -> Result<u64, RemoteError> {
+        Ok(self.list(None).await?.front().map_or(0, |newest| newest.name.number))
     }
 
     /// Reads the headers of the newest snapshots.

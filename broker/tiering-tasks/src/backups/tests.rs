@@ -18,7 +18,7 @@ use odradek_model::{
 use odradek_objects::{MemoryStore, Operation, StoreErrorKind, StoreFaults};
 use odradek_platform::clock::Random;
 use odradek_records::{BatchBuilder, BatchOptions};
-use odradek_tiering::bucket_manager::{Cut, CutEnd, encode_snapshot};
+use odradek_tiering::bucket_manager::{Cut, CutEnd, Lineage, encode_snapshot};
 use odradek_tiering::keys::{object_key, snapshot_key};
 use odradek_tiering::merge::{MergeInput, merge_objects};
 use odradek_tiering::{Footer, FooterState, ObjectBuilder, ObjectList, TRAILER_BYTES};
@@ -48,6 +48,8 @@ pub(crate) struct Source {
     pub(crate) platform: Arc<Platform>,
     pub(crate) image: Image,
     pub(crate) key: TopicIdPartition,
+    /// The lineage of the next snapshots.
+    pub(crate) lineage: Option<Lineage>,
     entries: Vec<ObjectEntry>,
 }
 
@@ -61,7 +63,7 @@ impl Source {
         let (store, platform) = (MemoryStore::new(1), Platform::start());
         store.set_faults(StoreFaults { has_short_pages: true, ..StoreFaults::default() });
         let key = TopicIdPartition { topic: TopicId(platform.uuid()), partition: 0 };
-        let mut source = Self { store, platform, image: new_image("old"), key, entries: Vec::new() };
+        let mut source = Self { store, platform, image: new_image("old"), key, lineage: None, entries: Vec::new() };
         let mut list = ObjectList::new(3);
         for (index, uploader) in (0..).zip([1_u64, 2, 2, 3, 3, 3, 3, 3]) {
             let (base, id) = (index as Offset * 10, (uploader << 32) + index);
@@ -116,7 +118,7 @@ impl Source {
             let ends = end.map(|end| (self.key, end)).into_iter().collect();
             Cut { ends, ..Cut::new(time_ms, Arc::new(self.image.clone())) }
         });
-        self.store.insert(&key, encode_snapshot(&self.image, name, 100, true, cut.as_ref()));
+        self.store.insert(&key, encode_snapshot(&self.image, name, 100, true, cut.as_ref(), self.lineage.as_ref()));
         key
     }
 
@@ -190,7 +192,7 @@ async fn a_cluster_is_chosen_only_if_no_other_one_has_a_snapshot() {
     let error = source.choose(None).await.unwrap_err();
     assert!(matches!(&error, BackupError::Choice(text) if text.contains("new (") && text.contains("old (")), "{error}");
     let of_broker = source.backups().for_broker(&new_image("new"), BrokerId(0));
-    assert_eq!(of_broker.only_cluster().await.unwrap().as_str(), "old");
+    assert_eq!(of_broker.select_cluster(&RestoreChoice::default()).await.unwrap().as_str(), "old");
 
     for key in source.store.objects().keys() {
         source.store.remove(key);

@@ -4,12 +4,14 @@
 //! The metadata stores the stage, and all work of a stage can be repeated. So after an obstacle, or on a new controller, the
 //! stage simply starts over. A cluster passes three stages, and a topic the first and the last:
 //!
-//! 1. `copying` checks the objects, and copies them. A cluster then uploads its *plan*: the source's snapshot, adjusted to
-//!    the copies. From then on it needs the source only to replace a damaged copy.
+//! 1. `copying` checks the objects, and copies them. A cluster begins with `choosing`, which ends the restore if there is no
+//!    backup. In the end it uploads its *plan*: the source's snapshot, adjusted to the copies. From then on it needs the source
+//!    only to replace a damaged copy.
 //! 2. [`load`] commits the metadata of the plan.
 //! 3. `downloading` waits until all replicas have downloaded the backups, and lowers the offsets of groups.
 //!
 //! The restore of a topic at a past `moment` first chooses its snapshot. Once any restored topic exists, `groups` looks for the offsets.
+mod choosing;
 mod copying;
 mod downloading;
 pub(super) mod groups;
@@ -138,10 +140,10 @@ async fn repeat(manager: &BucketManager, work: Option<Work>) {
     let Some(work) = work else { return std::future::pending().await };
     info!(stage = ?work, "stage of the restore started");
     let mut back_off = BackOff::new(&manager.parts.settings);
-    let mut down_since = None;
+    let (mut down_since, mut watch) = (None, None);
     loop {
         let outcome = match work {
-            Work::CopyCluster => Box::pin(copying::copy_cluster(manager)).await,
+            Work::CopyCluster => Box::pin(copying::copy_cluster(manager, &mut watch)).await,
             Work::Load(plan) => Box::pin(load(manager, plan)).await,
             Work::DownloadCluster => Box::pin(downloading::finish_cluster(manager, &mut down_since)).await,
             Work::CopyTopic(id) => Box::pin(copying::copy_topic(manager, id)).await,
@@ -223,8 +225,13 @@ fn check_no_conflict(parts: &ManagerParts) -> Result<(), ManagerError> {
 fn show_progress(manager: &BucketManager, done: u64, total: u64) {
     let shown = &mut manager.progress.lock().restore;
     if done > shown.done || total != shown.total {
-        *shown = RestoreProgress { done, total, problem: None };
+        *shown = RestoreProgress { done, total, ..RestoreProgress::default() };
     }
+}
+
+/// Says what the restore waits for before its counted work begins, and clears the problem.
+fn show_note(manager: &BucketManager, note: Option<String>) {
+    manager.progress.lock().restore = RestoreProgress { note, ..RestoreProgress::default() };
 }
 
 /// Sets or clears the problem. Returns whether this is the first of consecutive problems, which is also logged.

@@ -8,9 +8,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use odradek_metadata::{AlterBackup, AlterBucket, Image, MAX_SNAPSHOT_NAMES};
-use odradek_model::{BackupPhase, DELETED_TOPIC_RETENTION, MonotonicTime, SnapshotName};
+use odradek_model::{BackupPhase, ClusterId, DELETED_TOPIC_RETENTION, MonotonicTime, SnapshotName};
 use odradek_platform::threads::on_blocking_thread;
-use odradek_tiering::bucket_manager::{Cut, Evidence, History, decode_snapshot_header, encode_snapshot};
+use odradek_tiering::bucket_manager::{Cut, Evidence, History, Lineage, decode_snapshot_header, encode_snapshot};
 use odradek_tiering::keys::{ParsedKey, SNAPSHOT_PREFIX, parse_key, snapshot_key};
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout};
@@ -211,11 +211,18 @@ async fn upload(manager: &BucketManager, term: Term, cuts: &mut Cuts) -> Result<
         progress.lagging = lagging;
         progress.lost_backups
     };
-    let settings = Arc::clone(&parts.settings);
+    let (settings, lineage) = (Arc::clone(&parts.settings), own_lineage(parts, &image));
     let (bytes, evidence, covered) = on_blocking_thread(move || {
         let with_defaults = |image: &Image| image.with_file_defaults(&settings);
         let cut = cut.map(|cut| Cut { image: Arc::new(with_defaults(&cut.image)), ..Cut::clone(&cut) });
-        let bytes = encode_snapshot(&with_defaults(&image), name, now_ms, term.is_backup_enabled, cut.as_ref());
+        let bytes = encode_snapshot(
+            &with_defaults(&image),
+            name,
+            now_ms,
+            term.is_backup_enabled,
+            cut.as_ref(),
+            lineage.as_ref(),
+        );
         let evidence = (!term.is_backup_enabled).then(|| Evidence::new(&image, name));
         (bytes, evidence, cut.as_ref().map(|cut| &protected_topics(&cut.image) - &cut.incomplete))
     })
@@ -233,6 +240,12 @@ async fn upload(manager: &BucketManager, term: Term, cuts: &mut Cuts) -> Result<
         progress.covered = Some(Arc::new(covered));
     }
     Ok(evidence.map(|evidence| Uploaded { evidence, size: bytes.len() as u64, at: parts.clock.monotonic() }))
+}
+
+fn own_lineage(parts: &ManagerParts, image: &Image) -> Option<Lineage> {
+    let origin = image.cluster_restore().map(|restore| &restore.origin);
+    let source = origin.and_then(|origin| Some((ClusterId::new(&origin.cluster_id).ok()?, origin.newest_snapshot)));
+    Some(Lineage { name: parts.cluster_name.clone()?, source, is_plan: false })
 }
 
 /// A store without any of the earlier snapshots was probably emptied or replaced. This raises the alert at once, while the

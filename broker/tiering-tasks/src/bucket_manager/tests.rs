@@ -85,6 +85,7 @@ impl Test {
             clock: platform.clone(),
             random: platform,
             steps: leaders.clone(),
+            cluster_name: None,
             restore: None,
             memory_bytes: 1 << 20,
         });

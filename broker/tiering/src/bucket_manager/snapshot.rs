@@ -7,8 +7,11 @@
 //!  8 format version u32, feature level u32
 //! 16 number u64, id u64, time i64
 //! 40 end offset i64, controller epoch i64, highest broker epoch i64
-//! 64 recovery point i64 (0 if unknown), flags u64 (1 during a bucket conflict, 2 with backups, 4 with a cut)
-//! 80 with a cut: its size u64, and then
+//! 64 recovery point i64 (0 if unknown), flags u64 (1 during a bucket conflict, 2 with backups, 4 with a cut, 8 with a name)
+//! 80 with a name: the name, and the id of the cluster's source, each after its length u8
+//!       the source's newest snapshot u64, whether this is the plan of a restore u8
+//!       CRC32C of the bytes from position 8 up to here, so that the name can be trusted without the rest
+//!    with a cut: its size u64, and then
 //!       end offset i64, controller epoch i64, highest broker epoch i64
 //!       number of ends u64, each with topic id, partition i32, end i64 and last stable offset i64
 //!       number of incomplete topics u64, each with its id
@@ -26,25 +29,32 @@ use bytes::{Buf, BufMut, Bytes};
 use crc_fast::CrcAlgorithm;
 use odradek_metadata::records::RecordBody;
 use odradek_metadata::{Image, MAX_METADATA_BYTES, Record, SUPPORTED_FEATURE_LEVEL};
-use odradek_model::{BrokerId, FORMAT_VERSION, SnapshotName, Timestamp, TopicId, TopicIdPartition, check_format};
+use odradek_model::{
+    BrokerId, ClusterId, FORMAT_VERSION, SnapshotName, Timestamp, TopicId, TopicIdPartition, check_format,
+};
 use uuid::Uuid;
 
 use super::cuts::{Cut, CutEnd};
+use super::lineage::{Lineage, MAX_CLUSTER_NAME_BYTES};
 
 const MAGIC: [u8; 4] = *b"ODTS";
 const CHECKED_FROM: usize = 8;
 /// The position of the end offset, which the two epochs follow.
 const END_OFFSET_AT: usize = 40;
 const RECOVERY_POINT_AT: usize = 64;
+const FLAGS_AT: usize = 72;
 const CONFLICT_FLAG: u64 = 1;
 const BACKUP_FLAG: u64 = 2;
 const CUT_FLAG: u64 = 4;
+const NAME_FLAG: u64 = 8;
 const CUT_END_BYTES: usize = 36;
 const TRUNCATED_CUT: &str = "its cut is truncated";
 const NO_HEADER: &str = "it does not begin with the header of a metadata snapshot";
 
 /// The size of the header.
 pub const SNAPSHOT_HEADER_BYTES: usize = 80;
+/// The number of bytes at the beginning of a snapshot that contain any lineage: two texts with their lengths, and 13 further bytes.
+pub const MAX_LINEAGE_END: usize = SNAPSHOT_HEADER_BYTES + 2 * (1 + MAX_CLUSTER_NAME_BYTES) + 13;
 
 /// What the first bytes of a snapshot say about it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -82,13 +92,17 @@ pub fn max_snapshot_bytes(image: &Image, broker: BrokerId) -> u64 {
     2 * (capacity.filter(|bytes| *bytes > 0).unwrap_or(MAX_METADATA_BYTES as u64).max(image.size() as u64) + (4 << 20))
 }
 
-/// Encodes all metadata of the cluster, and its latest cut if it has one.
+/// Encodes all metadata of the cluster, its latest cut if it has one, and its lineage if it has a name.
+///
+/// # Panics
+/// If the name is longer than [`MAX_CLUSTER_NAME_BYTES`].
 pub fn encode_snapshot(
     image: &Image,
     name: SnapshotName,
     now_ms: Timestamp,
     has_backups: bool,
     cut: Option<&Cut>,
+    lineage: Option<&Lineage>,
 ) -> Bytes {
     let mut bytes = MAGIC.to_vec();
     bytes.put_u32(0);
@@ -99,14 +113,22 @@ pub fn encode_snapshot(
     bytes.put_i64(now_ms);
     put_position(&mut bytes, image);
     bytes.put_i64(cut.map_or(0, |cut| cut.time_ms));
-    let flags =
-        [(image.bucket_conflict().is_some(), CONFLICT_FLAG), (has_backups, BACKUP_FLAG), (cut.is_some(), CUT_FLAG)];
+    let flags = [
+        (image.bucket_conflict().is_some(), CONFLICT_FLAG),
+        (has_backups, BACKUP_FLAG),
+        (cut.is_some(), CUT_FLAG),
+        (lineage.is_some(), NAME_FLAG),
+    ];
     bytes.put_u64(flags.iter().filter(|(is_set, _)| *is_set).map(|(_, flag)| flag).sum());
+    if let Some(lineage) = lineage {
+        put_lineage(&mut bytes, lineage);
+    }
     if let Some(cut) = cut {
+        let size_at = bytes.len();
         bytes.put_u64(0);
         put_cut(&mut bytes, cut);
-        let size = (bytes.len() - SNAPSHOT_HEADER_BYTES - 8) as u64;
-        bytes[SNAPSHOT_HEADER_BYTES..][..8].copy_from_slice(&size.to_be_bytes());
+        let size = (bytes.len() - size_at - 8) as u64;
+        bytes[size_at..][..8].copy_from_slice(&size.to_be_bytes());
     }
     for record in image.to_records() {
         record.encode(&mut bytes);
@@ -120,6 +142,45 @@ fn put_position(bytes: &mut Vec<u8>, image: &Image) {
     for number in [image.end_offset(), image.epoch(), image.highest_broker_epoch()] {
         bytes.put_i64(number);
     }
+}
+
+fn put_lineage(bytes: &mut Vec<u8>, lineage: &Lineage) {
+    let (source, newest) = lineage.source.as_ref().map_or(("", 0), |(id, newest)| (id.as_str(), *newest));
+    for text in [lineage.name.as_str(), source] {
+        bytes.put_u8(u8::try_from(text.len()).expect("the configuration limits the length of names and ids"));
+        bytes.put_slice(text.as_bytes());
+    }
+    bytes.put_u64(newest);
+    bytes.put_u8(lineage.is_plan.into());
+    bytes.put_u32(checksum(&bytes[CHECKED_FROM..]));
+}
+
+/// Decodes the lineage from the first [`MAX_LINEAGE_END`] bytes of a snapshot. Only the checksum of the whole snapshot can confirm
+/// the result `None`, which means that the cluster has no name.
+///
+/// # Errors
+/// Returns the reason if the bytes are damaged, or were written by another version.
+pub fn decode_lineage(bytes: &[u8]) -> Result<Option<Lineage>, String> {
+    let (_, mut rest) = split_header(bytes)?;
+    take_lineage(bytes, &mut rest)
+}
+
+/// Takes the lineage from `rest`, which are the `bytes` after the header.
+fn take_lineage(bytes: &[u8], rest: &mut &[u8]) -> Result<Option<Lineage>, String> {
+    if (&bytes[FLAGS_AT..]).get_u64() & NAME_FLAG == 0 {
+        return Ok(None);
+    }
+    let mut take = || {
+        let mut text = || {
+            let length = rest.try_get_u8().ok()?;
+            str::from_utf8(rest.split_off(..usize::from(length))?).ok()
+        };
+        let (name, source) = (text()?.to_owned(), ClusterId::new(text()?).ok());
+        let (newest, is_plan) = (rest.try_get_u64().ok()?, rest.try_get_u8().ok()? != 0);
+        let expected = checksum(&bytes[CHECKED_FROM..bytes.len() - rest.len()]);
+        (rest.try_get_u32().ok()? == expected).then(|| Lineage { name, source: source.map(|id| (id, newest)), is_plan })
+    };
+    take().map(Some).ok_or_else(|| "the name of its cluster is damaged".to_owned())
 }
 
 fn put_cut(bytes: &mut Vec<u8>, cut: &Cut) {
@@ -190,6 +251,7 @@ fn split_checked(bytes: &[u8]) -> Result<(SnapshotHeader, &[u8], &[u8]), String>
         return Err("its checksum is wrong".to_owned());
     }
     let (header, mut rest) = split_header(bytes)?;
+    take_lineage(bytes, &mut rest)?;
     let size = if header.kind == SnapshotKind::WithCut { rest.try_get_u64().map_err(|_| TRUNCATED_CUT)? } else { 0 };
     let (cut, records) = rest.split_at_checked(usize::try_from(size).unwrap_or(usize::MAX)).ok_or(TRUNCATED_CUT)?;
     Ok((header, cut, records))

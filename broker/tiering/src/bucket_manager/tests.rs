@@ -83,7 +83,7 @@ fn examine(name: ObjectName) -> ScanStep {
 
 #[test]
 fn a_snapshot_keeps_the_image_and_shows_any_damage() {
-    let bytes = encode_snapshot(&image(15), SNAPSHOT, 7, false, None);
+    let bytes = encode_snapshot(&image(15), SNAPSHOT, 7, false, None, None);
     let decoded = decode_snapshot(&bytes).expect("intact");
     assert_eq!(decoded.to_records(), image(15).to_records());
     assert_eq!((decoded.end_offset(), decoded.epoch(), decoded.highest_broker_epoch()), (70, 8, 9));
@@ -106,7 +106,7 @@ fn a_snapshot_keeps_its_cut_beside_the_newest_metadata() {
     let encode = |end| {
         let (ends, incomplete) = ([(key, CutEnd { end, stable: 3 })].into(), [key.topic].into());
         let cut = Cut { time_ms: 6, image: older.clone().into(), ends, incomplete };
-        encode_snapshot(&newest, SNAPSHOT, 7, true, Some(&cut))
+        encode_snapshot(&newest, SNAPSHOT, 7, true, Some(&cut), None)
     };
     let cut = decode_cut(&encode(12)).unwrap().unwrap();
     assert_eq!((cut.time_ms, cut.ends[&key]), (6, CutEnd { end: 12, stable: 3 }));
@@ -114,7 +114,26 @@ fn a_snapshot_keeps_its_cut_beside_the_newest_metadata() {
     assert_eq!(cut.image.to_records(), older.to_records());
     assert_eq!(decode_snapshot(&encode(12)).unwrap().to_records(), newest.to_records());
     assert!([5, 1000].iter().all(|end| decode_cut(&encode(*end)).is_err_and(|reason| reason.contains("outside"))));
-    assert!(decode_cut(&encode_snapshot(&newest, SNAPSHOT, 7, true, None)).unwrap().is_none());
+    assert!(decode_cut(&encode_snapshot(&newest, SNAPSHOT, 7, true, None, None)).unwrap().is_none());
+}
+
+#[test]
+fn the_lineage_is_readable_alone_and_no_damage_changes_it() {
+    let source = Some((ClusterId::new(&"s".repeat(64)).unwrap(), 12));
+    let lineage = Lineage { name: "n".repeat(MAX_CLUSTER_NAME_BYTES), source, is_plan: true };
+    let cut = Cut::new(6, image(5).into());
+    let bytes = encode_snapshot(&image(15), SNAPSHOT, 7, true, Some(&cut), Some(&lineage));
+    assert_eq!(decode_cut(&bytes).unwrap().unwrap().image.to_records(), image(5).to_records());
+    assert_eq!(decode_snapshot(&bytes).unwrap().to_records(), image(15).to_records());
+    let head = &bytes[..MAX_LINEAGE_END.min(bytes.len())];
+    assert_eq!(decode_lineage(head), Ok(Some(lineage.clone())));
+    for (at, bit) in (0..head.len()).flat_map(|at| (0..8).map(move |bit| (at, bit))) {
+        let mut flipped = head.to_vec();
+        flipped[at] ^= 1 << bit;
+        for damaged in [&flipped[..], &head[..at]] {
+            assert!(decode_lineage(damaged).ok().flatten().is_none_or(|found| found == lineage), "byte {at}");
+        }
+    }
 }
 
 #[test]
@@ -128,7 +147,7 @@ fn the_header_contains_the_recovery_point_and_the_conflict() {
         }
         let image = Image::from_records(records.clone(), 70, 8, 9).unwrap();
         let cut = recovery_point_ms.map(|time_ms| Cut::new(time_ms, image.clone().into()));
-        let bytes = encode_snapshot(&image, SNAPSHOT, 7, true, cut.as_ref());
+        let bytes = encode_snapshot(&image, SNAPSHOT, 7, true, cut.as_ref(), None);
         let kind = if cut.is_some() { SnapshotKind::WithCut } else { SnapshotKind::WithoutCut };
         let feature_level = image.feature_level();
         let header =

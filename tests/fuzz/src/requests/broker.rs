@@ -132,6 +132,7 @@ fn config(folder: &Path) -> Config {
         cluster_secret: None,
         coordination: Coordination::SingleBroker,
         tiered_storage: None,
+        cluster_name: None,
         restore_from: None,
         memory_limit_bytes: Some(512 << 20),
         worker_threads: Some(1),

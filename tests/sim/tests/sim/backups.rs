@@ -15,7 +15,7 @@ use odradek_sim::ViolationKind::{
 use odradek_sim::cluster::Planted::{Controller, Log, Partition, Server, Tiering, Transactions as Coordinator};
 use odradek_sim::cluster::TieredWorkload::{Records, Transactions};
 use odradek_sim::cluster::{
-    BackupProfile, Emphasis, LocalRetention, Planted, Profile, TieredProfile, TieredWorkload, run,
+    BackupProfile, Emphasis, LocalRetention, Planted, Profile, RestoreTarget, TieredProfile, TieredWorkload, run,
 };
 use odradek_tiering::PlantedBug as TieringBug;
 use odradek_transactions::PlantedBug as TransactionBug;
@@ -199,6 +199,13 @@ fn with_sparse_history(seed: u64) -> Profile {
     with_history(seed, 0, 10_000)
 }
 
+/// The store fails often enough to outlast the retries of a request.
+fn with_name(seed: u64) -> Profile {
+    let profile = quiet(seed, Records, |tiered| TieredProfile { request_faults: 100, ..tiered });
+    let adjust = |backup| BackupProfile { has_name: true, target: RestoreTarget::NewestCut, ..backup };
+    Profile { backup: profile.backup.map(adjust), ..profile }
+}
+
 fn with_power_loss_afterwards(seed: u64) -> Profile {
     let profile = with_records(seed);
     Profile { backup: profile.backup.map(|backup| BackupProfile { loses_power_afterwards: true, ..backup }), ..profile }
@@ -237,6 +244,7 @@ const SEARCHES: &[Search] = &[
     (Tiering(TieringBug::DeletesKeptTopic), with_deleted_topic, &[RestoreFailed]),
     (Tiering(TieringBug::RestoreSkipsLowering), with_records, &[GroupSkipsRecords]),
     (Tiering(TieringBug::RestoreKeepsProducerIds), with_records, &[ProducerIdReused]),
+    (Tiering(TieringBug::FailedSearchFindsNoBackup), with_name, &[RestoreFailed]),
     (Partition(PartitionBug::DownloadWithoutMarkers), with_transactions, &[HangingTransaction]),
     (Partition(PartitionBug::DownloadCommitsAborted), with_transactions, &[UncommittedRecordRead]),
     (Partition(PartitionBug::DownloadNotFlushed), with_power_loss_afterwards, &[RestoredRecordMissing]),

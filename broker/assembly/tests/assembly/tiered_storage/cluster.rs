@@ -7,7 +7,7 @@ use std::time::Instant;
 
 use anyhow::{Context as _, bail, ensure};
 use bytes::Bytes;
-use odradek_assembly::backups::RestoreChoice;
+use odradek_assembly::backups::{RestoreChoice, RestorePolicy};
 use odradek_assembly::config::{RestoreFrom, TieredStorage};
 use odradek_harness::{TIMEOUT, eventually_async};
 use odradek_records::{BatchBuilder, BatchOptions, Batches};
@@ -108,7 +108,7 @@ impl TieredCluster {
 
     pub(super) fn restore_from(&self, brokers: usize) -> RestoreFrom {
         let store = TieredStorage::Injected(Arc::<RecordingStore>::clone(&self.store));
-        RestoreFrom { store, choice: RestoreChoice::default(), brokers }
+        RestoreFrom { store, choice: RestoreChoice::default(), policy: RestorePolicy::default(), brokers }
     }
 
     pub(super) async fn until_restored(&self) {

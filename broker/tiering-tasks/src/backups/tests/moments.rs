@@ -17,7 +17,7 @@ fn upload(source: &Source, number: u64, cut_minute: Option<i64>) -> String {
     let (name, image) = (SnapshotName { number, id: 1 }, Arc::new(source.image.clone()));
     let cut = cut_minute.map(|minute| Cut::new(minute * MINUTE_MS, image));
     let (key, created_ms) = (format!("old/{}", snapshot_key(name)), number as i64 * MINUTE_MS + 1000);
-    source.store.insert(&key, encode_snapshot(&source.image, name, created_ms, true, cut.as_ref()));
+    source.store.insert(&key, encode_snapshot(&source.image, name, created_ms, true, cut.as_ref(), None));
     key
 }
 
@@ -101,7 +101,7 @@ async fn a_cut_that_has_given_up_records_of_a_topic_has_a_warning() {
     let incomplete = source.image.topics().map(|topic| topic.id).collect();
     let cut = Cut { incomplete, ..Cut::new(MINUTE_MS, Arc::new(source.image.clone())) };
     let name = SnapshotName { number: 1, id: 1 };
-    source.store.insert(&keys[0], encode_snapshot(&source.image, name, MINUTE_MS, true, Some(&cut)));
+    source.store.insert(&keys[0], encode_snapshot(&source.image, name, MINUTE_MS, true, Some(&cut), None));
     let (_, warning) = choose(&source, None, false).await.unwrap();
     assert!(warning.contains("lack records of this moment (1 in total), such as t;"), "{warning}");
 }

@@ -2,6 +2,7 @@
 //! The first stage of a restore, which checks and copies the objects. It creates no topic before all of them are copied.
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 use odradek_metadata::records::{BrokerSettingRecord, TieredClusterRecord, TieredPartitionRecord};
 use odradek_metadata::{
@@ -14,15 +15,16 @@ use odradek_model::{
 };
 use odradek_platform::threads::on_blocking_thread;
 use odradek_tiering::PlantedBug;
-use odradek_tiering::bucket_manager::{Cut, encode_snapshot};
+use odradek_tiering::bucket_manager::{Cut, Lineage, encode_snapshot};
 use odradek_tiering::keys::{snapshot_key, topic_prefix};
 use tracing::{info, warn};
 
+use super::choosing::{Start, WriterWatch, choose};
 use super::space::find_shortage;
-use super::{check_no_conflict, commit, is_snapshot_readable, moment, show_problem, show_progress};
+use super::{check_no_conflict, commit, is_snapshot_readable, moment, show_note, show_problem, show_progress};
 use crate::backups::snapshots::Snapshot;
 use crate::backups::walk::{PartitionChain, Target, Transfer, Walk, WalkOutcome};
-use crate::backups::{Backup, Backups, RestoreChoice, format_time};
+use crate::backups::{Backup, Backups, RestoreChoice, RestoreMode, RestoreSource, format_time};
 use crate::bucket::{Bucket, RemoteError};
 use crate::bucket_manager::requests::{Listing, alter_backup, execute};
 use crate::bucket_manager::snapshots::list_and_check;
@@ -30,6 +32,8 @@ use crate::bucket_manager::{BucketManager, ManagerError, ManagerParts};
 use crate::chain::GIVEN_UP_TEXT;
 use crate::fallback::TRUSTED_TEXT;
 
+/// The pause between two searches for the backup of a name, each of which costs three requests for each cluster in the store.
+const SEARCH_INTERVAL: Duration = Duration::from_secs(2);
 /// The restore of a topic fails once the store has rejected this number of walks at the same progress. The end of an outage can
 /// explain one. With five attempts in each walk, this takes 15 seconds by default.
 const MAX_REJECTED_WALKS: u32 = 2;
@@ -37,15 +41,17 @@ const MAX_REJECTED_WALKS: u32 = 2;
 /// in a row happens once in a million times.
 const MAX_FAILED_WALKS: u32 = 20;
 
-/// Copies the chosen backup into the cluster's own prefix, and commits the plan.
-pub(super) async fn copy_cluster(manager: &BucketManager) -> Result<(), ManagerError> {
+/// Chooses the backup and copies it, or lets the cluster start empty.
+pub(super) async fn copy_cluster(manager: &BucketManager, watch: &mut Option<WriterWatch>) -> Result<(), ManagerError> {
     let parts = &manager.parts;
     let Some(source) = &parts.restore else {
         let problem = "the restore has lost its source; specify `restoreFrom` or --restore-from again";
         return Err(ManagerError::Other(problem.to_owned()));
     };
     let own = parts.metadata.image();
-    if own.brokers().filter(|broker| broker.is_active()).count() < source.brokers {
+    let has_brokers = own.brokers().filter(|broker| broker.is_active()).count() >= source.brokers;
+    // A cluster without a backup must be able to start without all its brokers.
+    if !has_brokers && source.policy.mode == RestoreMode::Requested {
         show_problem(manager, None);
         return Ok(());
     }
@@ -53,12 +59,43 @@ pub(super) async fn copy_cluster(manager: &BucketManager) -> Result<(), ManagerE
     check_no_conflict(parts)?;
     let backups =
         Backups::new(Arc::clone(&source.store), &parts.settings, Arc::clone(&parts.clock)).for_broker(&own, parts.id);
-    let backup = Box::pin(backups.open(&source.choice)).await?;
+    match Box::pin(choose(manager, source, &backups, watch)).await? {
+        Start::Empty => {
+            info!(name = parts.cluster_name, "the bucket contains no backup of this name; starting empty");
+            return commit(parts, AlterBackup::StartEmpty).await.map(drop);
+        }
+        Start::Restore(choice) if has_brokers => {
+            manager.progress.lock().restore.note = None;
+            let copied = Box::pin(copy_backup(manager, source, &backups, &choice)).await;
+            let Some(cluster) = choice.cluster_id.filter(|_| source.policy.mode != RestoreMode::Requested) else {
+                return copied;
+            };
+            let hint = format!("options belong in spec.restoreFrom, with clusterId {cluster}");
+            return copied.map_err(|error| ManagerError::Other(format!("cannot restore the backup ({hint}): {error}")));
+        }
+        Start::Restore(_) => show_note(manager, None),
+        Start::Undecided => {}
+    }
+    tokio::time::sleep(SEARCH_INTERVAL).await;
+    Ok(())
+}
+
+/// Copies a backup into the cluster's own prefix, and commits the plan.
+async fn copy_backup(
+    manager: &BucketManager,
+    source: &RestoreSource,
+    backups: &Backups,
+    choice: &RestoreChoice,
+) -> Result<(), ManagerError> {
+    let (parts, own) = (&manager.parts, manager.parts.metadata.image());
+    let backup = Box::pin(backups.open(choice)).await?;
+    // An earlier moment or cut is restored instead of the snapshots after it, so these do not show a second running cluster.
+    let newest_snapshot = backups.reader(&backup.cluster).newest_number().await?;
     let records = backup.snapshot.records().await?;
     on_blocking_thread(move || records.check(&own)).await.map_err(ManagerError::Other)?;
 
     let transfer = source.copy_url.as_ref().map_or(Transfer::Upload, Transfer::Copy);
-    let target = Target { bucket: &parts.bucket, transfer, accepts_loss: source.choice.accepts_loss };
+    let target = Target { bucket: &parts.bucket, transfer, accepts_loss: choice.accepts_loss };
     let chains = PartitionChain::all_in(&backup.snapshot);
     let replicas: Vec<_> = chains.iter().map(|chain| wanted_replicas(&backup.snapshot.image, chain)).collect();
     if let Some(shortage) = find_shortage(parts, target, &chains, &replicas).await? {
@@ -67,7 +104,7 @@ pub(super) async fn copy_cluster(manager: &BucketManager) -> Result<(), ManagerE
     let copied = copy_objects(manager, &backup.bucket, target, &chains).await;
     let outcome =
         copied.map_err(|error| ManagerError::Other(describe_failed_walk(&error, "`acceptLoss` or --accept-loss")))?;
-    if Box::pin(backups.superseding_snapshot(&source.choice, &backup, &outcome)).await?.is_some() {
+    if Box::pin(backups.superseding_snapshot(choice, &backup, &outcome)).await?.is_some() {
         info!(source = %backup.cluster, "the source has deleted expired objects; continuing with its newest snapshot");
         return Ok(());
     }
@@ -87,8 +124,12 @@ pub(super) async fn copy_cluster(manager: &BucketManager) -> Result<(), ManagerE
         loss_count: outcome.loss_count,
         losses: loss_messages(&outcome),
         offsets_retention_minutes: snapshot.image.saved_offsets_retention_minutes(),
+        newest_snapshot,
+        request_id: source.policy.request_id.clone(),
     };
-    let plan = Box::pin(upload_plan(manager, snapshot, &source.choice, &outcome)).await?;
+    let source = Some((cluster, newest_snapshot));
+    let lineage = parts.cluster_name.clone().map(|name| Lineage { name, source, is_plan: true });
+    let plan = Box::pin(upload_plan(manager, snapshot, choice, &outcome, lineage)).await?;
     commit(parts, AlterBackup::Plan { plan, origin }).await.map(drop)
 }
 
@@ -106,6 +147,7 @@ async fn upload_plan(
     snapshot: Snapshot,
     choice: &RestoreChoice,
     outcome: &WalkOutcome,
+    lineage: Option<Lineage>,
 ) -> Result<SnapshotName, ManagerError> {
     let parts = &manager.parts;
     let time_ms = snapshot.info.cut_ms();
@@ -140,7 +182,7 @@ async fn upload_plan(
         // The copied chains end at the source's cut, so the plan is a cut too.
         let image = Arc::new(image);
         let cut = time_ms.map(|time_ms| Cut { incomplete, ..Cut::new(time_ms, Arc::clone(&image)) });
-        applied.map(|()| encode_snapshot(&image, name, now_ms, cut.is_some(), cut.as_ref()))
+        applied.map(|()| encode_snapshot(&image, name, now_ms, cut.is_some(), cut.as_ref(), lineage.as_ref()))
     };
     let bytes = on_blocking_thread(encode).await.map_err(|error| {
         ManagerError::Other(format!("the snapshot contradicts its objects: {error}; specify another snapshot"))

@@ -1,17 +1,19 @@
 // SPDX-License-Identifier: Apache-2.0
 //! Restores with a bucket in memory, the controller's real decisions and scripted brokers, on a paused clock.
+mod names;
+
 use std::collections::BTreeMap;
 use std::pin::Pin;
 
 use bytes::Bytes;
 use odradek_metadata::records::{BrokerSettingRecord, RegisterBrokerRecord};
 use odradek_metadata::{
-    AlterSettings, BrokerSettingsScope, ControllerCommand, ControllerReply, ControllerSettings, DeleteTopics, Record,
-    ResourceChanges, SettingOperation, SettingsResource, TopicReference, begin_restore, decide,
+    AlterSettings, BrokerSettings, BrokerSettingsScope, ControllerCommand, ControllerReply, ControllerSettings,
+    DeleteTopics, Record, ResourceChanges, SettingOperation, SettingsResource, TopicReference, begin_restore, decide,
 };
 use odradek_model::{
-    BackupPhase, BrokerId, BucketPhase, LeaderEpoch, OFFSETS_TOPIC, RESTORE_TOPIC, RETENTION_PAUSED, TieredPhase,
-    TopicIdPartition,
+    BACKUP_ENABLE, BackupPhase, BrokerId, BucketPhase, LeaderEpoch, OFFSETS_TOPIC, RESTORE_TOPIC, RETENTION_PAUSED,
+    TieredPhase, TopicIdPartition,
 };
 use odradek_objects::{Operation, StoreErrorKind};
 use odradek_peers::controller::{CommittedReply, ControllerInbox, ControllerStatus, NodeEvent, channel};
@@ -21,8 +23,11 @@ use tokio::time::timeout;
 
 use super::*;
 use crate::backups::tests::{RECOVERY_POINT_MS, Source, new_image};
-use crate::backups::{RestoreChoice, RestoreSource};
+use crate::backups::{RestoreChoice, RestorePolicy, RestoreSource};
 use crate::steps::Steps;
+
+/// The name of the new cluster, if its source has one.
+const NAME: &str = "shop/orders";
 
 /// Brokers that have completed each step, unless a test has set another result.
 #[derive(Debug, Default)]
@@ -62,7 +67,14 @@ impl Test {
     /// The cluster `new`, which restores the source from the same store.
     fn cluster(source: Source, configure: impl FnOnce(&mut RestoreSource)) -> Self {
         let (store, choice) = (Arc::new(source.store.clone()), RestoreChoice::default());
-        let mut restore = RestoreSource { store, copy_url: None, choice, brokers: 2, shares_volume: false };
+        let mut restore = RestoreSource {
+            store,
+            copy_url: None,
+            choice,
+            policy: RestorePolicy::default(),
+            brokers: 2,
+            shares_volume: false,
+        };
         configure(&mut restore);
         let mut test = Self::new(source, new_image("new"), Some(restore));
         test.apply(&[begin_restore()]);
@@ -90,15 +102,17 @@ impl Test {
     fn new(source: Source, image: Image, restore: Option<RestoreSource>) -> Self {
         let ((controller, inbox), brokers) = (channel(), Arc::new(Brokers::default()));
         inbox.publish_status(ControllerStatus { epoch: 1, is_controller: true, ..ControllerStatus::default() });
+        let settings = source.lineage.iter().map(|_| (BACKUP_ENABLE.to_owned(), "true".to_owned())).collect();
         let manager = BucketManager::new(ManagerParts {
             id: BrokerId(0),
             bucket: source.bucket(image.cluster_id().unwrap().as_str()),
-            settings: Arc::default(),
+            settings: Arc::new(BrokerSettings::parse(settings).unwrap()),
             metadata: Arc::default(),
             controller,
             clock: source.platform.clone(),
             random: source.platform.clone(),
             steps: brokers.clone(),
+            cluster_name: source.lineage.is_some().then(|| NAME.to_owned()),
             restore,
             memory_bytes: 1 << 20,
         });

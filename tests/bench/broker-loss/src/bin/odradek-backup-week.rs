@@ -90,7 +90,10 @@ fn main() -> Result<()> {
 
     let image = Arc::new(print_chains(&cut.image, &writes)?);
     let cut = Cut { image: Arc::clone(&image), ..cut };
-    print_object(&snapshot_key(header.name), &encode_snapshot(&image, header.name, header.created_ms, true, Some(&cut)))
+    print_object(
+        &snapshot_key(header.name),
+        &encode_snapshot(&image, header.name, header.created_ms, true, Some(&cut), None),
+    )
 }
 
 /// Prints the objects of all empty partitions, and returns the metadata in which they are committed.

@@ -125,6 +125,7 @@ fn new_broker(host: &Arc<Host>, identity: &Identity, handle: ControllerHandle, f
             memory_bytes: MEMORY_BYTES,
             probes_when_unused: false,
             runtime: Handle::current(),
+            cluster_name: host.profile.backup.and_then(|backup| backup.cluster_name()),
             restore: identity.restore.clone(),
         }),
     })

@@ -25,6 +25,8 @@ pub struct BackupProfile {
     /// How often the cluster is destroyed. Each new cluster is restored from the backup of the previous one.
     pub cluster_restores: usize,
     pub target: RestoreTarget,
+    /// Whether the clusters share a name. Each of them then has to find the newest cut of its predecessor by itself.
+    pub has_name: bool,
     /// `remote.log.backup.history.ms`. It is so short that snapshots and objects expire within a run.
     pub history_ms: u64,
     /// `remote.log.backup.sparse.history.ms`.
@@ -57,6 +59,10 @@ impl BackupProfile {
     /// `remote.log.backup.sparse.interval.ms`, which spans two or three snapshots.
     pub(in crate::cluster) const SPARSE_INTERVAL_MS: u64 = 2_000;
 
+    pub(in crate::cluster) fn cluster_name(&self) -> Option<String> {
+        self.has_name.then(|| "simulated/cluster".to_owned())
+    }
+
     /// These settings override the ones of [`TieredProfile`].
     pub(in crate::cluster) fn broker_settings(&self) -> Vec<(String, String)> {
         let numbers = [
@@ -67,7 +73,9 @@ impl BackupProfile {
             // A snapshot waits for its cut for three quarters of this time, which is enough for an upload and its commit.
             ("remote.log.snapshot.interval.ms", 800),
         ];
-        let settings = numbers.into_iter().map(|(name, value)| (name.to_owned(), value.to_string()));
+        // A restore by name waits for three of these intervals, and has to begin while the faults last.
+        let probes = self.has_name.then_some(("remote.log.probe.interval.ms", 300));
+        let settings = numbers.into_iter().chain(probes).map(|(name, value)| (name.to_owned(), value.to_string()));
         settings.chain([(BACKUP_ENABLE.to_owned(), "true".to_owned())]).collect()
     }
 }
@@ -112,6 +120,7 @@ impl Profile {
         let loses_power_afterwards = random.per_mille(200);
         let backup = BackupProfile {
             cluster_restores: 1,
+            has_name: Random::new(seed ^ 0x4a3e).per_mille(400),
             target,
             late_steps: random.pick(&[0, 0, 30, 150]),
             history_ms: random.pick(&[0, 1_500, 3_000, 6_000]),

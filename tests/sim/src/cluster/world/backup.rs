@@ -23,7 +23,7 @@ use odradek_model::{ClusterId, LeaderEpoch, ObjectName, Offset, ProducerId, Time
 use odradek_objects::StoreUrl;
 use odradek_records::Batches;
 use odradek_tiering::keys::ParsedKey;
-use odradek_tiering_tasks::backups::{RestoreChoice, RestoreSource};
+use odradek_tiering_tasks::backups::{RestoreChoice, RestoreMode, RestorePolicy, RestoreSource};
 
 use self::moments::RequestedMoment;
 use self::requests::OpenCall;
@@ -79,14 +79,21 @@ impl World {
     /// The `restoreFrom` of a broker. It stays in the configuration after the restore.
     pub(super) fn restore_source(&self, id: usize) -> Option<RestoreSource> {
         let (backup, source) = (self.profile.backup?, self.backup.destroyed_clusters.checked_sub(1)?);
+        // A cluster that keeps its deleted topics would ask about those that the administrator has just deleted.
+        let is_automatic = backup.has_name
+            && backup.restores_topic_after_ms.is_none()
+            && self.backup.requested.choice == RestoreChoice::default();
+        let mode = if is_automatic { RestoreMode::Automatic } else { RestoreMode::Requested };
+        // The first restore of a cluster without a name has to find the only backup by itself.
+        let names_source = !is_automatic && (source > 0 || backup.has_name);
         Some(RestoreSource {
             store: Arc::new(self.machines[id].store.clone()),
             copy_url: backup.copies_within_store.then(|| StoreUrl::Directory("/bucket".into())),
-            // The first restore has to find the only backup by itself.
             choice: RestoreChoice {
-                cluster_id: (source > 0).then(|| cluster_id_after(source)),
+                cluster_id: names_source.then(|| cluster_id_after(source)),
                 ..self.backup.requested.choice.clone()
             },
+            policy: RestorePolicy { mode, ..RestorePolicy::default() },
             brokers: self.machines.len(),
             shares_volume: false,
         })

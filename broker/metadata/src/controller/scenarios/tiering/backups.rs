@@ -245,6 +245,7 @@ fn a_large_topic_is_switched_and_loaded_in_several_batches() {
     for reply in replies {
         assert!(!cluster.takes_effect(AlterBackup::Plan { plan: PLAN, origin: RestoreOrigin::default() }));
         assert!(cluster.alter_backup(AlterBackup::Finish).is_err());
+        assert!(cluster.alter_backup(AlterBackup::StartEmpty).is_err());
         assert_eq!(cluster.alter_backup(load_command(&source, PLAN)), Ok(reply));
         assert!(cluster.unprotected().is_empty(), "each partition comes with its state");
     }

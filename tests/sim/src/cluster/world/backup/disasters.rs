@@ -222,7 +222,8 @@ impl World {
             world.fetch_during_restore();
             if has_ended(world) { Ok(()) } else { Err(failure(world)) }
         })?;
-        if self.backup.stage == Some(RestoreStage::Failed) {
+        let has_started_empty = self.newest_image.cluster_restore().is_some_and(|restore| restore.plan.is_none());
+        if self.backup.stage == Some(RestoreStage::Failed) || has_started_empty {
             return Err(failure(self));
         }
         self.await_brokers()
