@@ -3,7 +3,7 @@
 # Otherwise the Job fails. Each run downloads the whole backup, which your store may charge for.
 # Enter your own image and bucket, and create a Secret with credentials that may only read and list:
 #   kubectl create secret generic bucket-reader --from-literal=AWS_ACCESS_KEY_ID=... --from-literal=AWS_SECRET_ACCESS_KEY=...
-# If the URL contains several clusters, as it does after a restore, add --cluster-id with the Cluster's status.clusterId.
+# If several Clusters share the URL, add --cluster-name with the namespace and the name, such as default/shop.
 apiVersion: batch/v1
 kind: CronJob
 metadata:

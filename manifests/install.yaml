@@ -36,6 +36,10 @@ spec:
     - jsonPath: .status.rollout.reason
       name: Rollout
       type: string
+    - description: Age of the recovery point.
+      jsonPath: .status.backup.recoveryPoint
+      name: Backup
+      type: date
     - jsonPath: .status.listeners[0].bootstrapServers
       name: Bootstrap
       priority: 1
@@ -221,6 +225,125 @@ spec:
                 required:
                 - type
                 type: object
+              backup:
+                description: |-
+                  Backs up the whole cluster to the bucket: records, offsets of groups, users and settings. Set it to {} for the defaults.
+                  The condition BackedUp says whether the backup is current. Adding or removing the field restarts the brokers one by one,
+                  and removing it deletes the backup.
+                properties:
+                  dailyHistoryDays:
+                    description: >-
+                      For how many days one moment of each day can be restored. Defaults to 0. It
+                      changes without a restart.
+                    format: int32
+                    maximum: 3650
+                    minimum: 0
+                    type: integer
+                  historyHours:
+                    description: |-
+                      For how many hours each moment of the backup can be restored. Defaults to 24. Deleted records stay in the bucket that
+                      much longer. It changes without a restart.
+                    format: int32
+                    maximum: 87600
+                    minimum: 0
+                    type: integer
+                  ignore:
+                    description: |-
+                      Kafka cluster ids of earlier backups of this name that a Cluster without data neither restores nor asks about. Their
+                      objects stay in the bucket. Later backups have other ids, so the list can stay.
+                    items:
+                      maxLength: 64
+                      pattern: ^[-A-Za-z0-9_]+$
+                      type: string
+                    maxItems: 64
+                    type: array
+                    x-kubernetes-list-type: set
+                  restore:
+                    description: What a Cluster without data does with a backup of its name.
+                    enum:
+                    - Ask
+                    - Automatic
+                    type: string
+                type: object
+              bucket:
+                description: |-
+                  The bucket for the backup, and for the older records of topics with remote.storage.enable. It can be added to an existing
+                  Cluster, but cannot be removed once it has been used. The condition BucketReady says whether the brokers can use it.
+                properties:
+                  addressingStyle:
+                    description: Where a request to an S3 server names the bucket.
+                    enum:
+                    - path
+                    - virtual-hosted
+                    type: string
+                  caSecret:
+                    description: |-
+                      Secret whose ca.crt contains CAs that the brokers trust for the store, in addition to the public ones. A change of its
+                      content needs no restart.
+                    maxLength: 253
+                    minLength: 1
+                    pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
+                    type: string
+                  checksum:
+                    description: How an S3 server verifies that an upload has arrived intact.
+                    enum:
+                    - crc64nvme
+                    - sha256
+                    type: string
+                  credentialsSecret:
+                    description: |-
+                      Secret with the credentials, such as AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, GOOGLE_SERVICE_ACCOUNT_KEY, or
+                      AZURE_STORAGE_ACCOUNT_KEY. A change of its content needs no restart. Without a Secret, the brokers use the workload
+                      identity that template.serviceAccount sets up.
+                    maxLength: 253
+                    minLength: 1
+                    pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
+                    type: string
+                  endpoint:
+                    description: |-
+                      URL of the store's server, without the bucket. Defaults to the server of the cloud that url names. For Azure, the host
+                      ACCOUNT.blob.core.windows.net also names the storage account.
+                    maxLength: 512
+                    pattern: >-
+                      ^https?://([A-Za-z0-9][-A-Za-z0-9_.]*|\[[0-9A-Fa-f:.]+\])(:[0-9]{1,5})?(/[-A-Za-z0-9_./]*)?$
+                    type: string
+                  kmsKeyId:
+                    description: |-
+                      Id, alias or ARN of the KMS key with which S3 encrypts new objects (SSE-KMS). Existing objects still need the key with
+                      which they were written. By default the bucket's own encryption applies.
+                    maxLength: 2048
+                    pattern: ^[-A-Za-z0-9_.:/]+$
+                    type: string
+                  proxy:
+                    description: |-
+                      URL of an HTTP proxy for requests to the store. If the proxy needs a login, set HTTPS_PROXY in template.pod.env from a
+                      Secret instead.
+                    maxLength: 512
+                    pattern: ^http://([A-Za-z0-9][-A-Za-z0-9_.]*|\[[0-9A-Fa-f:.]+\])(:[0-9]{1,5})?/?$
+                    type: string
+                  region:
+                    description: >-
+                      Region of an S3 bucket. Defaults to AWS_REGION in the brokers' environment, or
+                      else to us-east-1.
+                    maxLength: 63
+                    pattern: ^[A-Za-z0-9][-A-Za-z0-9_.]*$
+                    type: string
+                  url:
+                    description: |-
+                      An existing bucket and an optional prefix: s3://BUCKET/PREFIX, gs://BUCKET/PREFIX or az://CONTAINER/PREFIX. It cannot
+                      change once the brokers have stored something there.
+                    maxLength: 255
+                    pattern: >-
+                      ^(s3|gs|az)://[A-Za-z0-9][-A-Za-z0-9_.]{0,221}(/[-A-Za-z0-9_=][-A-Za-z0-9_=.]*)*/?$
+                    type: string
+                required:
+                - url
+                type: object
+                x-kubernetes-validations:
+                - message: >-
+                    kmsKeyId needs an s3:// URL; in other clouds, make it the default key of the
+                    bucket
+                  rule: "!has(self.kmsKeyId) || self.url.startsWith('s3://')"
               clientMetrics:
                 description: |-
                   Asks clients to push their own latency, errors, retries and lag to the brokers (KIP-714). Set it to {} for the
@@ -1713,6 +1836,94 @@ spec:
                     type: array
                     x-kubernetes-list-type: set
                 type: object
+              restoreFrom:
+                description: |-
+                  Fills a new Cluster from the backup of another Cluster, or from an earlier moment. The backup is only read. Clients cannot
+                  connect until the condition Restored is true. Remove the field afterwards, which restarts no broker.
+                properties:
+                  acceptLoss:
+                    description: |-
+                      Continues without the records that are lost because of missing or damaged objects. By default the restore stops, and the
+                      condition Restored names the partitions and the offsets.
+                    type: boolean
+                  addressingStyle:
+                    description: Where a request to an S3 server names the bucket.
+                    enum:
+                    - path
+                    - virtual-hosted
+                    type: string
+                  at:
+                    description: >-
+                      Restores the last moment up to this time, such as 2026-08-01T12:00:00Z.
+                      Retention is then paused until you resume it.
+                    format: date-time
+                    maxLength: 35
+                    pattern: >-
+                      ^2[0-9]{3}-[0-9]{2}-[0-9]{2}T[0-9]{2}:[0-9]{2}:[0-9]{2}(\.[0-9]{1,9})?(Z|[-+](0[0-9]|1[0-4]):[0-5][0-9])$
+                    type: string
+                  clusterId:
+                    description: >-
+                      Kafka cluster id of the Cluster that wrote the backup. Required for an earlier
+                      moment of this Cluster's own name.
+                    maxLength: 64
+                    pattern: ^[-A-Za-z0-9_]+$
+                    type: string
+                  clusterName:
+                    description: |-
+                      NAMESPACE/NAME of the Cluster whose current backup is restored. Either this field or clusterId is required if the URL
+                      contains the backups of several Clusters.
+                    maxLength: 96
+                    pattern: ^[-a-z0-9]+/[-a-z0-9]+$
+                    type: string
+                  credentialsSecret:
+                    description: |-
+                      Secret with credentials that may read and list the backup. Defaults to bucket.credentialsSecret. With another
+                      Secret, the store cannot copy the objects itself, so all records pass through a broker.
+                    maxLength: 253
+                    minLength: 1
+                    pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
+                    type: string
+                  endpoint:
+                    description: >-
+                      URL of the server that stores the backup. Defaults to bucket.endpoint if both
+                      buckets have the same URL scheme.
+                    maxLength: 512
+                    pattern: >-
+                      ^https?://([A-Za-z0-9][-A-Za-z0-9_.]*|\[[0-9A-Fa-f:.]+\])(:[0-9]{1,5})?(/[-A-Za-z0-9_./]*)?$
+                    type: string
+                  newest:
+                    description: >-
+                      Restores the newest uploaded data instead of the last consistent moment.
+                      Transactions may then be incomplete.
+                    type: boolean
+                  region:
+                    description: >-
+                      Region of the backup's S3 bucket. Defaults to bucket.region if both buckets
+                      have the same URL scheme.
+                    maxLength: 63
+                    pattern: ^[A-Za-z0-9][-A-Za-z0-9_.]*$
+                    type: string
+                  snapshot:
+                    description: >-
+                      Number of the snapshot to restore, as `odradek backup list` shows it. Defaults
+                      to the newest snapshot.
+                    format: int64
+                    minimum: 0
+                    type: integer
+                  url:
+                    description: >-
+                      The value of bucket.url in the Cluster that wrote the backup. Defaults to this
+                      Cluster's bucket.url.
+                    maxLength: 255
+                    pattern: >-
+                      ^(s3|gs|az)://[A-Za-z0-9][-A-Za-z0-9_.]{0,221}(/[-A-Za-z0-9_=][-A-Za-z0-9_=.]*)*/?$
+                    type: string
+                type: object
+                x-kubernetes-validations:
+                - message: set either clusterId or clusterName
+                  rule: "!has(self.clusterId) || !has(self.clusterName)"
+                - message: at cannot be combined with snapshot or newest
+                  rule: "!has(self.at) || (!has(self.snapshot) && !has(self.newest))"
               rollout:
                 description: Controls the rollout of changes to the brokers.
                 properties:
@@ -2301,158 +2512,6 @@ spec:
                         type: object
                     type: object
                 type: object
-              tieredStorage:
-                description: |-
-                  A bucket in which topics with remote.storage.enable keep their older records. It can be added to an existing Cluster,
-                  but cannot be removed. The condition TieredStorageReady says whether the brokers can use it.
-                properties:
-                  addressingStyle:
-                    description: Where a request to an S3 server names the bucket.
-                    enum:
-                    - path
-                    - virtual-hosted
-                    type: string
-                  allTopics:
-                    description: |-
-                      Backs up the whole cluster to the bucket, including the topics without remote.storage.enable and the offsets of groups.
-                      The condition BackedUp says whether the backup is current. A change restarts the brokers one by one.
-                    type: boolean
-                  caSecret:
-                    description: |-
-                      Secret whose ca.crt contains CAs that the brokers trust for the store, in addition to the public ones. A change of its
-                      content needs no restart.
-                    maxLength: 253
-                    minLength: 1
-                    pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
-                    type: string
-                  checksum:
-                    description: How an S3 server verifies that an upload has arrived intact.
-                    enum:
-                    - crc64nvme
-                    - sha256
-                    type: string
-                  credentialsSecret:
-                    description: |-
-                      Secret with the credentials, such as AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, GOOGLE_SERVICE_ACCOUNT_KEY, or
-                      AZURE_STORAGE_ACCOUNT_KEY. A change of its content needs no restart. Without a Secret, the brokers use the workload
-                      identity that template.serviceAccount sets up.
-                    maxLength: 253
-                    minLength: 1
-                    pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
-                    type: string
-                  endpoint:
-                    description: |-
-                      URL of the store's server, without the bucket. Defaults to the server of the cloud that url names. For Azure, the host
-                      ACCOUNT.blob.core.windows.net also names the storage account.
-                    maxLength: 512
-                    pattern: >-
-                      ^https?://([A-Za-z0-9][-A-Za-z0-9_.]*|\[[0-9A-Fa-f:.]+\])(:[0-9]{1,5})?(/[-A-Za-z0-9_./]*)?$
-                    type: string
-                  kmsKeyId:
-                    description: |-
-                      Id, alias or ARN of the KMS key with which S3 encrypts new objects (SSE-KMS). Existing objects still need the key with
-                      which they were written. By default the bucket's own encryption applies.
-                    maxLength: 2048
-                    pattern: ^[-A-Za-z0-9_.:/]+$
-                    type: string
-                  proxy:
-                    description: |-
-                      URL of an HTTP proxy for requests to the store. If the proxy needs a login, set HTTPS_PROXY in template.pod.env from a
-                      Secret instead.
-                    maxLength: 512
-                    pattern: ^http://([A-Za-z0-9][-A-Za-z0-9_.]*|\[[0-9A-Fa-f:.]+\])(:[0-9]{1,5})?/?$
-                    type: string
-                  region:
-                    description: >-
-                      Region of an S3 bucket. Defaults to AWS_REGION in the brokers' environment, or
-                      else to us-east-1.
-                    maxLength: 63
-                    pattern: ^[A-Za-z0-9][-A-Za-z0-9_.]*$
-                    type: string
-                  restoreFrom:
-                    description: |-
-                      Fills a new Cluster from the bucket of another one, which is only read. Clients cannot connect until the condition
-                      Restored is true. On a Cluster that already contains data, this field has no effect and restarts no broker.
-                    properties:
-                      acceptLoss:
-                        description: |-
-                          Continues without the records that are lost because of missing or damaged objects. By default the restore stops, and the
-                          condition Restored names the partitions and the offsets.
-                        type: boolean
-                      addressingStyle:
-                        description: Where a request to an S3 server names the bucket.
-                        enum:
-                        - path
-                        - virtual-hosted
-                        type: string
-                      clusterId:
-                        description: >-
-                          Kafka cluster id of the Cluster that wrote the backup. Required if the URL
-                          contains backups of several clusters.
-                        maxLength: 64
-                        pattern: ^[-A-Za-z0-9_]+$
-                        type: string
-                      credentialsSecret:
-                        description: |-
-                          Secret with credentials that may read and list the backup. Defaults to tieredStorage.credentialsSecret. With another
-                          Secret, the store cannot copy the objects itself, so all records pass through a broker.
-                        maxLength: 253
-                        minLength: 1
-                        pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
-                        type: string
-                      endpoint:
-                        description: >-
-                          URL of the server that stores the backup. Defaults to tieredStorage.endpoint if
-                          both buckets have the same URL scheme.
-                        maxLength: 512
-                        pattern: >-
-                          ^https?://([A-Za-z0-9][-A-Za-z0-9_.]*|\[[0-9A-Fa-f:.]+\])(:[0-9]{1,5})?(/[-A-Za-z0-9_./]*)?$
-                        type: string
-                      region:
-                        description: >-
-                          Region of the backup's S3 bucket. Defaults to tieredStorage.region if both
-                          buckets have the same URL scheme.
-                        maxLength: 63
-                        pattern: ^[A-Za-z0-9][-A-Za-z0-9_.]*$
-                        type: string
-                      snapshot:
-                        description: >-
-                          Number of the snapshot to restore, as `odradek backup list` shows it. Defaults
-                          to the newest snapshot.
-                        format: int64
-                        minimum: 0
-                        type: integer
-                      url:
-                        description: >-
-                          The value of tieredStorage.url in the Cluster that wrote the backup. The new
-                          Cluster may use the same URL.
-                        maxLength: 255
-                        pattern: >-
-                          ^(s3|gs|az)://[A-Za-z0-9][-A-Za-z0-9_.]{0,221}(/[-A-Za-z0-9_=][-A-Za-z0-9_=.]*)*/?$
-                        type: string
-                    required:
-                    - url
-                    type: object
-                  url:
-                    description: |-
-                      An existing bucket and an optional prefix: s3://BUCKET/PREFIX, gs://BUCKET/PREFIX or az://CONTAINER/PREFIX. It cannot
-                      change.
-                    maxLength: 255
-                    pattern: >-
-                      ^(s3|gs|az)://[A-Za-z0-9][-A-Za-z0-9_.]{0,221}(/[-A-Za-z0-9_=][-A-Za-z0-9_=.]*)*/?$
-                    type: string
-                required:
-                - url
-                type: object
-                x-kubernetes-validations:
-                - message: >-
-                    tieredStorage.url cannot change, since the bucket may hold the only copy of
-                    records; create another Cluster and copy the data
-                  rule: self.url == oldSelf.url
-                - message: >-
-                    kmsKeyId needs an s3:// URL; in other clouds, make it the default key of the
-                    bucket
-                  rule: "!has(self.kmsKeyId) || self.url.startsWith('s3://')"
               version:
                 description: |-
                   Version of the brokers, such as 0.1.0. If unset, a new Cluster gets the newest version that the operator knows,
@@ -2477,7 +2536,7 @@ spec:
             description: The observed state.
             properties:
               backup:
-                description: The last known state of the backup, if tieredStorage.allTopics is true.
+                description: The last known state of the backup, if the spec asks for one.
                 properties:
                   recoveryPoint:
                     description: |-
@@ -2568,6 +2627,24 @@ spec:
                 description: Ready and desired brokers, such as 2/3.
                 maxLength: 16
                 type: string
+              bucket:
+                description: The bucket that the brokers have been given.
+                properties:
+                  url:
+                    description: >-
+                      The URL that the brokers use. It differs from spec.bucket.url while a change is
+                      refused.
+                    maxLength: 255
+                    type: string
+                  used:
+                    description: >-
+                      Whether the brokers have stored records or snapshots there. Until then
+                      spec.bucket can be corrected or removed.
+                    type: boolean
+                required:
+                - url
+                - used
+                type: object
               clusterId:
                 description: Kafka cluster id. It stays the same as long as the volumes exist.
                 maxLength: 64
@@ -2991,6 +3068,37 @@ spec:
                 - listener
                 - url
                 type: object
+              restore:
+                description: The backup with which the cluster began, once its restore has ended.
+                properties:
+                  clusterId:
+                    description: Kafka cluster id of the Cluster that wrote the backup.
+                    maxLength: 64
+                    type: string
+                  recoveryPoint:
+                    description: The moment that was restored. Absent if the snapshot had no consistent moment.
+                    format: date-time
+                    type: string
+                  request:
+                    description: >-
+                      A hash of the spec.restoreFrom that has chosen this backup. Absent if
+                      spec.backup.restore has chosen it.
+                    maxLength: 64
+                    type: string
+                  settingsAccepted:
+                    description: |-
+                      Whether spec.config has once agreed with the restored settings, or was confirmed. Until then, a default that could
+                      delete restored records is refused.
+                    type: boolean
+                  snapshot:
+                    description: Number of the restored snapshot.
+                    format: int64
+                    type: integer
+                required:
+                - clusterId
+                - settingsAccepted
+                - snapshot
+                type: object
               rollout:
                 description: Progress of the rollout of the current spec.
                 properties:
@@ -3092,9 +3200,12 @@ spec:
             self.metadata.name.matches('^[a-z]([-a-z0-9]*[a-z0-9])?$') &&
             self.metadata.name.size() <= 32
         - message: >-
-            tieredStorage cannot be removed, since the bucket may hold the only copy of
-            records; to stop using the bucket, switch off remote.storage.enable in each topic
-          rule: "!has(oldSelf.spec.tieredStorage) || has(self.spec.tieredStorage)"
+            bucket cannot be removed, and its url cannot change, since the bucket may hold
+            the only copy of records; to stop using the bucket, remove backup, and switch off
+            remote.storage.enable in each topic
+          rule: "!has(oldSelf.status) || !has(oldSelf.status.bucket) || !oldSelf.status.bucket.used || (has(self.spec.bucket) ? self.spec.bucket.url : '') in [oldSelf.status.bucket.url, has(oldSelf.spec.bucket) ? oldSelf.spec.bucket.url : '']"
+        - message: backup and restoreFrom need spec.bucket
+          rule: has(self.spec.bucket) || (!has(self.spec.backup) && !has(self.spec.restoreFrom))
     served: true
     storage: true
     subresources:

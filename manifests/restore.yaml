@@ -1,12 +1,12 @@
 # SPDX-License-Identifier: Apache-2.0
-# Brings back the Cluster of backup.yaml after the loss of its volumes. Create the saved Secrets first, without their owner
-# references, and keep the Cluster's name, so that clients can keep their passwords and certificates. Keep spec.config too:
-# a shorter default retention needs your confirmation. `odradek status shop` shows the progress.
+# A copy of the Cluster of backup.yaml, for a drill or for a look at an earlier moment. It only reads that Cluster's backup, so
+# the original can keep running. After a loss you need no such file: apply backup.yaml again.
+# Keep spec.config, since a shorter default retention needs your confirmation. `odradek status drill` shows the progress.
 # See docs/guides/recovery.md.
 apiVersion: odradek.dev/v1alpha1
 kind: Cluster
 metadata:
-  name: shop
+  name: drill
 spec:
   replicas: 3
   listeners:
@@ -14,13 +14,11 @@ spec:
   storage:
     type: persistent-claim
     volumes: [{id: 0, size: 10Gi}]
-  config:
-    remote.log.snapshot.interval.ms: 300000 # With a shorter interval, a restore loses less and the store gets more requests.
-  tieredStorage:
-    url: s3://YOUR-BUCKET/kafka
+  bucket:
+    url: s3://YOUR-BUCKET/drills
     region: eu-central-1
     credentialsSecret: bucket
-    allTopics: true
-    restoreFrom:
-      url: s3://YOUR-BUCKET/kafka
-      # If `odradek backup list` shows several clusters at this URL, choose one with clusterId.
+  restoreFrom:
+    url: s3://YOUR-BUCKET/kafka
+    clusterName: default/shop # The namespace and the name of the original.
+    # at: "2026-08-01T12:00:00Z"

@@ -13,7 +13,7 @@ spec:
   storage:
     type: persistent-claim
     volumes: [{id: 0, size: 10Gi}]
-  tieredStorage:
+  bucket:
     url: s3://YOUR-BUCKET/kafka
     region: eu-central-1
     credentialsSecret: bucket

@@ -66,7 +66,7 @@ pub(crate) fn backup_text(backup: Option<&Backup>) -> String {
     };
     let state = match backup.recovery_point_ms.zip(backup.recovery_point_age_ms) {
         _ if !backup.enabled => "off, so only tiered topics are in the bucket. To back up all topics, set \
-                                 spec.tieredStorage.allTopics in the Cluster, or start `odradek dev` with --all-topics."
+                                 spec.backup in the Cluster, or start `odradek dev` with --all-topics."
             .to_owned(),
         Some((time_ms, age_ms)) => {
             format!("the recovery point is {} ({} ago)", output::time(time_ms), output::duration(age_ms / 1000))

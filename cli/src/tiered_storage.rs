@@ -114,7 +114,7 @@ fn text(status: &Status) -> String {
     let topics = if !status.topics.is_empty() {
         topics_table(&status.topics)
     } else if status.brokers.iter().any(|broker| broker.store == StoreState::NotConfigured) {
-        "Brokers report no object store. On Kubernetes, set spec.tieredStorage of the Cluster.\n".to_owned()
+        "Brokers report no object store. On Kubernetes, set spec.bucket of the Cluster.\n".to_owned()
     } else if status.backup.as_ref().is_none_or(|backup| backup.enabled) {
         // A backup needs no tiered topic, so the advice below would mislead.
         "Found no tiered topic.\n".to_owned()

@@ -14,6 +14,8 @@ use serde_json::Value;
 
 use crate::DeletionPolicy;
 use crate::access::AccessRule;
+use crate::backup::{Backup, BackupStatus, RestoreFrom, RestoreStatus};
+use crate::bucket::{Bucket, BucketStatus};
 use crate::client_metrics::ClientMetrics;
 use crate::console::Console;
 use crate::http_service::{ReplicatedService, ServiceStatus};
@@ -26,7 +28,6 @@ use crate::schema;
 use crate::security::{Authorization, CertificateAuthority, ListenerAuthentication};
 use crate::storage::Storage;
 use crate::template::{HostSpread, Resources, Template};
-use crate::tiered_storage::{BackupStatus, TieredStorage};
 
 /// Maximum number of certificates of a listener in the status.
 pub const MAX_LISTENER_CERTIFICATES: usize = 8;
@@ -55,12 +56,14 @@ pub const MAX_CLUSTER_NAME_LENGTH: usize = 32;
     doc = "A Kafka cluster managed by Odradek.",
     validation = Rule::new("!has(oldSelf.status) || !has(oldSelf.status.listeners) || oldSelf.status.listeners.all(s, s.bootstrapServers == '' || s.bootstrapServers.contains('.svc:') || oldSelf.spec.listeners.all(o, o.name != s.name || self.spec.listeners.all(l, l.name != s.name || (l.type == o.type && (!has(l.configuration) || !has(l.configuration.class) || (has(o.configuration) && has(o.configuration.class) && l.configuration.class == o.configuration.class))))))").message("type and class of a listener cannot change once it has an address outside of Kubernetes, since its clients would be locked out; add a listener with another name, move the clients, and remove the old one"),
     validation = Rule::new("self.metadata.name.matches('^[a-z]([-a-z0-9]*[a-z0-9])?$') && self.metadata.name.size() <= 32").message("metadata.name must begin with a letter, contain only a-z, 0-9 and -, and have at most 32 characters"),
-    validation = Rule::new("!has(oldSelf.spec.tieredStorage) || has(self.spec.tieredStorage)").message("tieredStorage cannot be removed, since the bucket may hold the only copy of records; to stop using the bucket, switch off remote.storage.enable in each topic"),
+    validation = Rule::new("!has(oldSelf.status) || !has(oldSelf.status.bucket) || !oldSelf.status.bucket.used || (has(self.spec.bucket) ? self.spec.bucket.url : '') in [oldSelf.status.bucket.url, has(oldSelf.spec.bucket) ? oldSelf.spec.bucket.url : '']").message("bucket cannot be removed, and its url cannot change, since the bucket may hold the only copy of records; to stop using the bucket, remove backup, and switch off remote.storage.enable in each topic"),
+    validation = Rule::new("has(self.spec.bucket) || (!has(self.spec.backup) && !has(self.spec.restoreFrom))").message("backup and restoreFrom need spec.bucket"),
     printcolumn(name = "Ready", type_ = "string", json_path = ".status.conditions[?(@.type==\"Ready\")].status"),
     printcolumn(name = "Available", type_ = "string", json_path = ".status.conditions[?(@.type==\"Available\")].status"),
     printcolumn(name = "Brokers", type_ = "string", json_path = ".status.brokersReady", description = "Ready and desired brokers."),
     printcolumn(name = "Version", type_ = "string", json_path = ".status.version", description = "Lowest version that brokers run."),
     printcolumn(name = "Rollout", type_ = "string", json_path = ".status.rollout.reason"),
+    printcolumn(name = "Backup", type_ = "date", json_path = ".status.backup.recoveryPoint", description = "Age of the recovery point."),
     printcolumn(name = "Bootstrap", type_ = "string", json_path = ".status.listeners[0].bootstrapServers", priority = 1),
     printcolumn(name = "Age", type_ = "date", json_path = ".metadata.creationTimestamp")
 )]
@@ -116,10 +119,21 @@ pub struct ClusterSpec {
     /// Storage of the brokers.
     pub storage: Storage,
 
-    /// A bucket in which topics with remote.storage.enable keep their older records. It can be added to an existing Cluster,
-    /// but cannot be removed. The condition TieredStorageReady says whether the brokers can use it.
+    /// The bucket for the backup, and for the older records of topics with remote.storage.enable. It can be added to an existing
+    /// Cluster, but cannot be removed once it has been used. The condition BucketReady says whether the brokers can use it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub tiered_storage: Option<TieredStorage>,
+    pub bucket: Option<Bucket>,
+
+    /// Backs up the whole cluster to the bucket: records, offsets of groups, users and settings. Set it to {} for the defaults.
+    /// The condition BackedUp says whether the backup is current. Adding or removing the field restarts the brokers one by one,
+    /// and removing it deletes the backup.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub backup: Option<Backup>,
+
+    /// Fills a new Cluster from the backup of another Cluster, or from an earlier moment. The backup is only read. Clients cannot
+    /// connect until the condition Restored is true. Remove the field afterwards, which restarts no broker.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub restore_from: Option<RestoreFrom>,
 
     /// Distributes the brokers over zones.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -404,9 +418,17 @@ pub struct ClusterStatus {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub maintenance: Option<MaintenanceStatus>,
 
-    /// The last known state of the backup, if tieredStorage.allTopics is true.
+    /// The bucket that the brokers have been given.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub bucket: Option<BucketStatus>,
+
+    /// The last known state of the backup, if the spec asks for one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub backup: Option<BackupStatus>,
+
+    /// The backup with which the cluster began, once its restore has ended.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub restore: Option<RestoreStatus>,
 
     /// Ready, Available, Reconciling, Stalled, and a condition for each phase of a reconciliation.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]

@@ -17,6 +17,8 @@ use kube_core as core;
 use kube_derive::KubeSchema;
 
 pub mod access;
+pub mod backup;
+pub mod bucket;
 pub mod client_metrics;
 pub mod cluster;
 pub mod connect;
@@ -37,7 +39,6 @@ mod schema;
 pub mod security;
 pub mod storage;
 pub mod template;
-pub mod tiered_storage;
 pub mod topic;
 mod truncation;
 pub mod user;

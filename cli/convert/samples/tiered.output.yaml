@@ -15,17 +15,17 @@ spec:
     volumes:
       - id: 0
         size: 100Gi
+  bucket:
+    url: "s3://records/kafka/odradek"
+    credentialsSecret: archive-bucket
+    endpoint: "https://minio.example.com:9000"
+    region: eu-central-1
   deletionPolicy: Retain
   template:
     serviceAccount:
       metadata:
         annotations:
           example.com/role: archive
-  tieredStorage:
-    url: "s3://records/kafka/odradek"
-    credentialsSecret: archive-bucket
-    endpoint: "https://minio.example.com:9000"
-    region: eu-central-1
 ---
 apiVersion: odradek.dev/v1alpha1
 kind: Topic

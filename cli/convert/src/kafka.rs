@@ -128,10 +128,10 @@ fn report_cluster(source: &Source, options: &Options, conversion: &mut Conversio
                  own; in spec.config it would also open each resource whose ACLs the new cluster lacks"
                 .to_owned(),
             ("remote.log.storage.system.enable", Some(value)) if value == "true" => {
-                "is true; give the Cluster a bucket in spec.tieredStorage".to_owned()
+                "is true; give the Cluster a bucket in spec.bucket".to_owned()
             }
             ("remote.log.backup.enable", Some(value)) if value == "true" => {
-                "is true; set spec.tieredStorage.allTopics in the Cluster".to_owned()
+                "is true; set spec.backup in the Cluster".to_owned()
             }
             // Kafka 4.1 and later set this themselves (KIP-966). Odradek's default is safer.
             ("min.insync.replicas", Some(value)) if value == "1" => continue,
@@ -237,7 +237,7 @@ fn convert_topic(topic: &SourceTopic, has_mirror_maker: bool, options: &Options,
     };
     let config = convert_settings(Kind::Topic, &object, settings, conversion);
     if config["remote.storage.enable"] == "true" {
-        conversion.report(Severity::Note, &object, "remote.storage.enable", "needs spec.tieredStorage in the Cluster");
+        conversion.report(Severity::Note, &object, "remote.storage.enable", "needs spec.bucket in the Cluster");
     }
     let resource_name = names::resource_name(name);
     let topic_name = (resource_name != *name).then_some(name);

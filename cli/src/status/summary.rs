@@ -171,7 +171,7 @@ fn is_ok(type_: &str, status: &str) -> Option<bool> {
         | "BrokersReady"
         | "StorageReady"
         | "AutoGrowReady"
-        | "TieredStorageReady"
+        | "BucketReady"
         | "BackedUp"
         | "Restored"
         | "ConfigurationApplied"

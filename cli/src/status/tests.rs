@@ -157,7 +157,7 @@ fn a_service_is_shown_with_its_problem() {
 #[test]
 fn the_error_of_the_object_store_is_shown_although_the_cluster_is_ready() {
     let mut resource = fixture("healthy");
-    let failed = json!({"type": "TieredStorageReady", "status": "False", "reason": "StoreError", "message": "denied"});
+    let failed = json!({"type": "BucketReady", "status": "False", "reason": "StoreError", "message": "denied"});
     resource["status"]["conditions"].as_array_mut().unwrap().push(failed);
     let text = render(&summary(resource), false, None);
     assert!(text.contains("denied"), "{text}");

@@ -19,7 +19,7 @@ pub(crate) const NAMESPACE: &str = "bucket";
 const KIND: &str = "clusters.odradek.dev";
 const NAME: &str = "tiered";
 const SECRET: &str = "minio";
-const CONDITION: &str = "TieredStorageReady";
+const CONDITION: &str = "BucketReady";
 const TOPIC: &str = "orders";
 /// The keys of the load reach each of these partitions.
 const PARTITIONS: usize = 6;
@@ -91,8 +91,7 @@ impl Run<'_> {
             "remote.log.manager.task.retry.backoff.max.ms": 2000,
         });
         let url = format!("{}/kafka", self.store.url());
-        brokers["spec"]["tieredStorage"] =
-            json!({"url": url, "endpoint": self.store.endpoint(), "credentialsSecret": SECRET});
+        brokers["spec"]["bucket"] = json!({"url": url, "endpoint": self.store.endpoint(), "credentialsSecret": SECRET});
         let mut topic: Value =
             serde_yaml::from_str(&product::topic_manifest(NAMESPACE, TOPIC, NAME, PARTITIONS as u32))?;
         topic["spec"]["config"] =

@@ -66,6 +66,7 @@ pub async fn fetch(cluster: &Cluster, client: &Client) -> Result<ObservedCluster
     let (pods, foreign_pods): (BTreeMap<_, _>, BTreeMap<_, _>) =
         all_pods.into_iter().partition(|(id, live)| is_ours(id, live));
     let mut observed = ObservedCluster {
+        is_bucket_unused: false,
         volume_claims,
         config_maps: by_id(owned_by(cluster, config_maps), |object| names::broker_of(&name, object)),
         pods,

@@ -6,6 +6,7 @@
 
 mod admission;
 mod balancing;
+mod bucket;
 pub mod certificates;
 pub mod deletion;
 mod external;
@@ -17,7 +18,6 @@ mod rollout;
 mod scaling;
 mod settings;
 mod startup;
-mod tiered_storage;
 mod volume_growth;
 mod volumes;
 
@@ -34,13 +34,13 @@ use kube::runtime::events::EventType;
 use kube::{Resource, ResourceExt};
 use odradek_crds::{Cluster, ClusterStatus};
 use odradek_plan::balancing::needs_attention;
+use odradek_plan::cluster::bucket::{CONDITION as BUCKET_READY, awaits_probe, former_url, is_unused};
 use odradek_plan::cluster::certificates::VOLUMES_NOT_RESTORED;
 use odradek_plan::cluster::findings::{self, DIRECTORIES_SET_ASIDE, REPLICA_DAMAGED, TRUNCATION_REFUSED};
 use odradek_plan::cluster::http_service::condition as service_condition;
 use odradek_plan::cluster::maintenance::WindowState;
 use odradek_plan::cluster::pod::{self, PodState};
 use odradek_plan::cluster::status::ReconcileReport;
-use odradek_plan::cluster::tiered_storage::{CONDITION as TIERED_STORAGE_READY, awaits_probe};
 use odradek_plan::cluster::validated::{Pause, ValidatedCluster};
 use odradek_plan::cluster::volume_growth::{CONDITION as AUTO_GROW_READY, GROWING};
 use odradek_plan::cluster::{ObservedCluster, backup, restore, route, status, validate, warnings};
@@ -97,6 +97,10 @@ pub async fn reconcile(cluster: Arc<Cluster>, context: Arc<Context>) -> Result<A
     deletion::sync_finalizer(cluster, &context).await?;
 
     let mut observed = Box::pin(fetch::fetch(cluster, &context.client)).await?;
+    if former_url(cluster, &observed).is_some() && !observed.pods.is_empty() {
+        let view = read_view(&key(cluster), &brokers_to_ask(&observed), &context).await;
+        observed.is_bucket_unused = view.is_ok_and(|view| is_unused(&view));
+    }
     let valid = validate::validate(cluster, &observed, &context.settings);
     let (mut valid, failures) = Box::pin(external::write_services(cluster, valid, &mut observed, &context)).await;
     if context.planted.has(PlantedBug::ListenerChosenAgain) {
@@ -114,7 +118,7 @@ pub async fn reconcile(cluster: Arc<Cluster>, context: Arc<Context>) -> Result<A
     // No watch reports their progress.
     let needs_polling = report.http_services.iter().any(|service| service.status == ConditionStatus::False)
         || report.auto_grow.as_ref().is_some_and(|growth| growth.reason == GROWING)
-        || report.tiered_storage.as_ref().is_some_and(awaits_probe);
+        || report.bucket.as_ref().is_some_and(awaits_probe);
     let status = status::status(cluster, &valid, &report, &Context::now());
     let settled = status::is_settled(&status) && !matches!(report.view, Some(Err(_)));
     let is_stalled = conditions::find(&status.conditions, "Stalled").is_some_and(|stalled| stalled.status == "True");
@@ -150,10 +154,12 @@ pub async fn reconcile(cluster: Arc<Cluster>, context: Arc<Context>) -> Result<A
     if let Some(wait) = report.scaling.next_step_after() {
         return Ok(requeue(wait));
     }
-    if awaits_gateway || (report.is_restoring() && !settled) {
+    // A blocked restore continues by itself as soon as its obstacle is gone.
+    if awaits_gateway || report.is_restoring() {
         return Ok(requeue(context.backoff.next(KIND, &namespace, &name).min(RESTART_RETRY)));
     }
-    if settled && is_stalled {
+    // The status of a backup has to stay current, whatever else waits for a person.
+    if settled && is_stalled && !needs_polling && valid.backup.is_none() {
         return Ok(requeue(context.stalled_clusters.retry_after(&key(cluster))));
     }
     context.stalled_clusters.remove(&key(cluster));
@@ -216,7 +222,7 @@ async fn reconcile_objects(
         found = context.kafka.findings(&key, &ask).await;
     }
     let mut valid = scaling::without_retiring(all, &report.scaling.retiring);
-    report.tiered_storage = Box::pin(Writer { cluster, valid: &valid, context }.bucket_condition(&found)).await;
+    report.bucket = Box::pin(Writer { cluster, valid: &valid, context }.bucket_condition(&found)).await;
     // During a failover two brokers may report the backup, and only the older recovery point is certain.
     let backups = found.values().map(|found| &found.backup).filter(|backup| backup.is_reported);
     report.backup = backups.min_by_key(|backup| backup.recovery_point_ms).cloned();
@@ -331,6 +337,19 @@ async fn write_status(
         let note = format!("{}={}: {}", condition.type_, condition.status, condition.message);
         context.publish_event(&cluster.object_ref(&()), None, type_, &condition.reason, "Reconcile", note).await;
     }
+    if restore::has_started_empty(cluster, &status) {
+        let note = "the bucket contains no backup of this namespace and name, so the cluster has started empty";
+        context
+            .publish_event(&cluster.object_ref(&()), None, EventType::Normal, "StartedEmpty", "Reconcile", note)
+            .await;
+    }
+    if conditions::find(previous, backup::CONDITION).is_some() && cluster.spec.backup.is_none() {
+        let note = "spec.backup was removed, so the brokers end the backup when they restart, and delete it with its history one \
+                    to two hours later; if that was a mistake, add the field again within an hour";
+        context
+            .publish_event(&cluster.object_ref(&()), None, EventType::Warning, "BackupEnded", "Reconcile", note)
+            .await;
+    }
     for (reason, note) in findings::ended(previous, &status.conditions) {
         context.publish_event(&cluster.object_ref(&()), None, EventType::Normal, reason, "Reconcile", note).await;
     }
@@ -341,12 +360,11 @@ async fn write_status(
 fn event_type(condition: &Condition, was_available: bool) -> Option<EventType> {
     match (condition.type_.as_str(), condition.status.as_str()) {
         ("ListenersReady", "False") if !condition.reason.starts_with("Waiting") => Some(EventType::Warning),
-        (restore::CONDITION, "False") if matches!(&*condition.reason, restore::BLOCKED | restore::IGNORED) => {
-            Some(EventType::Warning)
-        }
+        // The condition Stalled reports these.
+        (restore::CONDITION, "False") if matches!(&*condition.reason, restore::BLOCKED | restore::IGNORED) => None,
         ("Available", "True") if condition.reason == findings::TASKS_STALLED => Some(EventType::Warning),
         // A new load balancer takes minutes.
-        ("Ready" | "Available" | "Paused" | TIERED_STORAGE_READY | backup::CONDITION | restore::CONDITION, "True")
+        ("Ready" | "Available" | "Paused" | BUCKET_READY | backup::CONDITION | restore::CONDITION, "True")
         | ("ListenersReady" | restore::CONDITION, "False") => Some(EventType::Normal),
         // A new Cluster is not available yet.
         ("Available", "False") if condition.reason == "Deleting" || !was_available => None,
@@ -373,7 +391,7 @@ fn event_type(condition: &Condition, was_available: bool) -> Option<EventType> {
         (type_, "False") if service_condition::is_of_service(type_) => {
             service_condition::needs_attention(&condition.reason).then_some(EventType::Warning)
         }
-        ("CertificatesValid" | TIERED_STORAGE_READY | backup::CONDITION, "False") => Some(EventType::Warning),
+        ("CertificatesValid" | BUCKET_READY | backup::CONDITION, "False") => Some(EventType::Warning),
         (AUTO_GROW_READY, "False") if condition.reason != GROWING => Some(EventType::Warning),
         ("Balanced", "False") if needs_attention(&condition.reason) => Some(EventType::Warning),
         ("StorageReady", "False") if condition.reason != "Pending" => Some(EventType::Warning),

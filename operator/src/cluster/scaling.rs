@@ -197,10 +197,8 @@ impl Scaler<'_> {
         let mut step = removal::next_step(broker, self.observed, &check, layout);
         if step == RemovalStep::Stop {
             let findings = self.context.kafka.findings(&key(self.cluster), &[broker]).await;
-            let rules = StorageRules {
-                has_bucket: self.valid.tiered_storage.is_some(),
-                deletes_volume: self.deletes_volumes(),
-            };
+            let rules =
+                StorageRules { has_bucket: self.valid.bucket.is_some(), deletes_volume: self.deletes_volumes() };
             step = removal::step_before_stop(broker, self.observed, rules, findings.get(&broker));
         }
         let done = match &step {

@@ -236,7 +236,7 @@ pub(super) fn of_secrets(event: &Event<PartialObjectMeta<Secret>>, context: &Con
     check_certificates(context, is_reader);
     context.clusters.trigger(|cluster| {
         cluster.metadata.namespace == *namespace
-            && cluster.spec.tiered_storage.as_ref().is_some_and(|bucket| bucket.secrets().any(|own| own == name))
+            && cluster.spec.bucket.as_ref().is_some_and(|bucket| bucket.secrets().any(|own| own == name))
     });
     let signers = context.clusters.select(is_reader).into_iter().filter(|cluster| {
         let authority = clients_authority(cluster);

@@ -1,4 +1,4 @@
-# spec.tieredStorage.url
+# spec.bucket.url
 {
   "apiVersion": "odradek.dev/v1alpha1",
   "kind": "Cluster",
@@ -17,7 +17,7 @@
     "storage": {
       "type": "ephemeral"
     },
-    "tieredStorage": {
+    "bucket": {
       "url": "file:///var/lib/odradek"
     }
   }

@@ -17,7 +17,7 @@
     "storage": {
       "type": "ephemeral"
     },
-    "tieredStorage": {
+    "bucket": {
       "url": "gs://records",
       "kmsKeyId": "alias/records"
     }

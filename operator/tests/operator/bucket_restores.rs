@@ -38,22 +38,16 @@ async fn bucket_restores() {
 /// Reconciles the Cluster while its brokers run, are not ready, and report a blocked restore. Returns the uids of the pods, if
 /// there are three.
 async fn reconcile_blocked(test: &TestEnvironment) -> Option<BTreeSet<String>> {
-    nodes::play(test, "c", Some(Fault::PodsDoNotStart)).await.ok()?;
-    let container = json!({"name": "kafka", "started": true, "ready": false, "restartCount": 0, "image": "i", "imageID": "i", "state": {"running": {}}});
-    let started = Patch::Merge(json!({"status": {"containerStatuses": [container]}}));
-    let (pods, mut uids) = (test.api::<Pod>(), BTreeSet::new());
-    for pod in pods.list(&ListParams::default()).await.unwrap() {
-        uids.extend(pods.patch_status(&pod.name_any(), &PatchParams::default(), &started).await.ok()?.uid());
-    }
-    let blocked =
-        RestoreView { stage: "Copying".into(), problem: Some("no such bucket".into()), ..RestoreView::default() };
-    test.kafka.with_view(&test.namespace, "c", |view| view.restore = Some(blocked));
+    nodes::play(test, "c", Some(Fault::RestoreBlocked)).await.ok()?;
+    let pods = test.api::<Pod>().list(&ListParams::default()).await.unwrap();
+    let uids: BTreeSet<String> =
+        pods.iter().filter(|pod| pod.metadata.deletion_timestamp.is_none()).filter_map(ResourceExt::uid).collect();
     test.reconcile("c").await;
     (uids.len() == 3).then_some(uids)
 }
 
 async fn set_source(test: &TestEnvironment, source: Value) {
-    let patch = Patch::Merge(json!({"spec": {"tieredStorage": {"restoreFrom": source}}}));
+    let patch = Patch::Merge(json!({"spec": {"restoreFrom": source}}));
     test.api::<Cluster>().patch("c", &PatchParams::default(), &patch).await.unwrap();
 }
 
@@ -61,7 +55,7 @@ async fn a_correction_replaces_all_pods_and_the_end_replaces_none(test: &TestEnv
     let listener = "type: internal, tls: true, authentication: {type: scram-sha-512}";
     let cluster = small_cluster("c").replace("replicas: 1", "replicas: 3").replace("type: internal", listener)
         + "  config: {log.retention.ms: 1000}\n"
-        + "  tieredStorage: {url: 's3://new', restoreFrom: {url: 's3://typo', credentialsSecret: reader}}\n";
+        + "  bucket: {url: 's3://new'}\n  restoreFrom: {url: 's3://typo', credentialsSecret: reader}\n";
     test.create::<Cluster>(&cluster).await;
     test.reconcile("c").await;
     nodes::form_cluster(test, "c").await;
@@ -69,12 +63,11 @@ async fn a_correction_replaces_all_pods_and_the_end_replaces_none(test: &TestEnv
     let has_settings = || test.kafka.with_view(&test.namespace, "c", |view| !view.operator_settings.is_empty());
     let first = until("the restore runs", async || {
         let uids = reconcile_blocked(test).await?;
-        (state("Ready").await == "False/Restoring").then_some(uids)
+        (state("Restored").await == "False/Blocked").then_some(uids)
     })
     .await;
-    assert_eq!(state("Restored").await, "False/Blocked");
-    assert_eq!(state("Stalled").await, "False/Progressing");
-    assert_eq!(state("TieredStorageReady").await, "False/SecretMissing");
+    assert_eq!(state("Stalled").await, "True/BucketSecretMissing");
+    assert_eq!(state("BucketReady").await, "False/SecretMissing");
     assert!(!has_settings());
     assert_eq!(test.cluster("c").await.status.unwrap().rebalance, None);
 

@@ -23,7 +23,7 @@ use crate::scenario::scenario;
 use crate::support::{
     Namespaced, Requests, TestEnvironment, assert_idle, cluster_condition, small_cluster, start_api_server, until,
 };
-use crate::{findings, tiered_storage, volume_growth};
+use crate::{bucket, findings, volume_growth};
 
 #[tokio::test]
 #[ignore = "needs an API server: make test-all"]
@@ -47,7 +47,7 @@ async fn clusters() {
     scenario!(findings::the_status_shows_damage_until_its_broker_reports_the_repair(
         TestEnvironment::new(&client, "damaged").await
     ));
-    scenario!(tiered_storage::a_failing_store_leaves_the_cluster_ready(TestEnvironment::new(&client, "bucket").await));
+    scenario!(bucket::a_failing_store_leaves_the_cluster_ready(TestEnvironment::new(&client, "bucket").await));
     scenario!(an_unreadable_cluster_keeps_its_status(TestEnvironment::new(&client, "unreadable").await));
     scenario!(an_invalid_cluster_reports_all_errors_and_starts_no_broker(
         TestEnvironment::new(&client, "refused").await

@@ -4,6 +4,7 @@
 #![allow(clippy::unwrap_used)]
 #![expect(clippy::print_stdout, reason = "prints scenarios and measurements")]
 
+mod bucket;
 mod bucket_restores;
 mod certificates;
 mod chart;
@@ -31,7 +32,6 @@ mod schema_registry;
 mod settings;
 mod support;
 mod tenants;
-mod tiered_storage;
 mod topics;
 mod users;
 mod volume_growth;

@@ -20,9 +20,9 @@ use crate::session::Caller;
 use crate::state::Console;
 use crate::{format, urls};
 
-const NO_STORE: &str = "The brokers report no object store. On Kubernetes, set `spec.tieredStorage` of the Cluster.";
+const NO_STORE: &str = "The brokers report no object store. On Kubernetes, set `spec.bucket` of the Cluster.";
 const HOW_TO_ENABLE: &str = "The backup is off, so only tiered topics are in the bucket. To back up all topics, set \
-                             `spec.tieredStorage.allTopics` in the Cluster, or start `odradek dev` with `--all-topics`.";
+                             `spec.backup` in the Cluster, or start `odradek dev` with `--all-topics`.";
 const NO_HISTORY: &str = "The cluster keeps no history, so only the recovery point can be restored. `remote.log.backup.history.ms` sets its length.";
 
 pub(crate) fn register(routes: &mut Routes) {

@@ -333,7 +333,7 @@ rows:
 - title: Backup
   panels:
   - title: Age of the recovery point
-    description: A restore could lose what was acknowledged within this time. This row is empty without `allTopics`.
+    description: A restore could lose what was acknowledged within this time. This row is empty without `spec.backup`.
     unit: s
     queries:
     - legend: age

@@ -90,7 +90,7 @@ fn a_topic_keeps_its_name_its_size_and_the_settings_that_odradek_has() {
         &[
             "note: topic orders: leader.replication.throttled.replicas: is omitted",
             "lost: topic orders: vendor.placement: is omitted",
-            "note: topic orders: remote.storage.enable: needs spec.tieredStorage",
+            "note: topic orders: remote.storage.enable: needs spec.bucket",
             "note: topic Audit_Log: is no name for Kubernetes, so its Topic is audit-log-",
         ],
     );

@@ -61,7 +61,7 @@ pub(super) fn convert(context: &Context<'_>, brokers: &Brokers<'_>, users: &BTre
         "clusterCa": authority(context, &spec.get("clusterCa"), "cluster-ca", trusts_cluster_ca),
         "clientsCa": authority(context, &spec.get("clientsCa"), "clients-ca", has_client_certificates),
         "template": template::convert(context, brokers, &service),
-        "tieredStorage": tiered_storage::convert(context, &kafka.get("tieredStorage")),
+        "bucket": tiered_storage::convert(context, &kafka.get("tieredStorage")),
         "deletionPolicy": "Retain",
     });
     report_others(&spec, brokers);
@@ -171,7 +171,7 @@ fn config(kafka: &Field<'_>, brokers: i64) -> Value {
         } else if ["inter.broker.protocol.version", "log.message.format.version"].contains(&name) {
             field.note("not needed, since the operator manages versions");
         } else if name == "remote.log.storage.system.enable" {
-            field.note("not needed, since spec.tieredStorage switches tiered storage on");
+            field.note("not needed, since spec.bucket switches tiered storage on");
         } else if let Some(value) =
             setting::convert(name, &field, |value| validate::broker_setting(name, value, brokers))
         {

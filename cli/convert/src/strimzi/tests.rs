@@ -517,7 +517,7 @@ fn a_proxy_keeps_the_restrictions_of_its_bridge_or_is_left_out() {
     assert!(findings.contains("Security spec.http.cors"), "{findings}");
 }
 
-/// `spec.tieredStorage` for a backend of Aiven's plugin with these settings, and the highest severity of the findings.
+/// `spec.bucket` for a backend of Aiven's plugin with these settings, and the highest severity of the findings.
 fn bucket(backend: &str, settings: &str) -> (Value, Severity) {
     let field = format!(
         "replicas: 1, tieredStorage: {{type: custom, remoteStorageManager: {{\
@@ -527,7 +527,7 @@ fn bucket(backend: &str, settings: &str) -> (Value, Severity) {
     let conversion = run(&[&KAFKA.replace("replicas: 1", &field)], Target::default()).unwrap();
     assert!(!json!(conversion).to_string().contains("hunter2"), "{settings}");
     let severity = conversion.findings.iter().map(|finding| finding.severity).max().unwrap();
-    (conversion.resources()[0]["spec"]["tieredStorage"].clone(), severity)
+    (conversion.resources()[0]["spec"]["bucket"].clone(), severity)
 }
 
 #[test]

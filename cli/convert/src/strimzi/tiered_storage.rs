@@ -60,20 +60,19 @@ static BACKENDS: [Backend; 3] = [
     },
 ];
 
-/// `spec.tieredStorage`; null if the `Kafka` has none, or after a finding.
+/// `spec.bucket`; null if the `Kafka` has none, or after a finding.
 pub(super) fn convert(context: &Context<'_>, given: &Field<'_>) -> Value {
     let manager = given.get("remoteStorageManager");
     let config = manager.get("config");
     let is_known = given.get("type").text() == Some("custom") && manager.get("className").text() == Some(PLUGIN);
     let class = config.get("storage.backend.class").text();
     let Some(backend) = BACKENDS.iter().find(|backend| is_known && class == Some(backend.class)) else {
-        given.lose(
-            "only Aiven's plugin for S3, Google Cloud Storage or Azure is converted; write spec.tieredStorage yourself",
-        );
+        given
+            .lose("only Aiven's plugin for S3, Google Cloud Storage or Azure is converted; write spec.bucket yourself");
         return Value::Null;
     };
     if config.entries().iter().any(|(name, field)| asks_for_encryption(name, field.peek())) {
-        let message = "left out, since the brokers do not encrypt objects; write spec.tieredStorage yourself, and set its \
+        let message = "left out, since the brokers do not encrypt objects; write spec.bucket yourself, and set its \
                        kmsKeyId or let the bucket encrypt objects by default";
         given.report(Severity::Security, message);
         return Value::Null;
@@ -82,12 +81,12 @@ pub(super) fn convert(context: &Context<'_>, given: &Field<'_>) -> Value {
     let Some(mut new) = location(backend, &config) else {
         given.lose(
             "not converted, since the bucket, prefix, region, endpoint or path style is invalid or contains a variable; \
-             write spec.tieredStorage yourself",
+             write spec.bucket yourself",
         );
         return Value::Null;
     };
     let message = "the new brokers cannot read the plugin's objects, so copy old records with MirrorMaker; check \
-                   spec.tieredStorage.url, which cannot change later";
+                   spec.bucket.url, which cannot change later";
     given.remark(Severity::Note, message);
     manager.get("classPath").note("not needed, since the brokers run no plugin");
     new["credentialsSecret"] = json!(credentials_secret(context, backend, &config));
@@ -95,7 +94,7 @@ pub(super) fn convert(context: &Context<'_>, given: &Field<'_>) -> Value {
         if TUNING.split_whitespace().any(|start| name.starts_with(start)) {
             field.note("not needed, since the brokers run no plugin");
         } else {
-            field.refuse("spec.tieredStorage has no such option; check whether you depend on it");
+            field.refuse("spec.bucket has no such option; check whether you depend on it");
         }
     }
     new
@@ -126,7 +125,7 @@ fn location(backend: &Backend, config: &Field<'_>) -> Option<Value> {
     let fields =
         [("url", url), ("endpoint", endpoint), ("region", text("storage.s3.region")?), ("addressingStyle", style)];
     let new: Value = fields.into_iter().filter(|(_, value)| !value.is_empty()).collect();
-    schema::accepts(Kind::Cluster, "tieredStorage", &new).then_some(new)
+    schema::accepts(Kind::Cluster, "bucket", &new).then_some(new)
 }
 
 /// Whether the brokers have to name the bucket in the host name, as the plugin did; `None` if its setting is invalid.
@@ -152,7 +151,7 @@ fn is_virtual_hosted(config: &Field<'_>, bucket: &str, endpoint: &str) -> Option
 fn credentials_secret(context: &Context<'_>, backend: &Backend, config: &Field<'_>) -> Option<String> {
     if !backend.credentials.split_whitespace().any(|name| config.get(name).exists()) {
         let message = "contains no credentials, so the brokers use workload identity; if the old brokers have credentials in \
-                       their environment, set spec.tieredStorage.credentialsSecret";
+                       their environment, set spec.bucket.credentialsSecret";
         config.remark(Severity::Note, message);
         return None;
     }

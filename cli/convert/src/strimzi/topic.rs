@@ -68,13 +68,11 @@ pub(super) fn convert<'a>(context: &Context<'a>, cluster: Option<&Value>, manage
             .lose(&format!("more than the number of brokers, {brokers}, so the default applies; lower it"));
         replicas = Value::Null;
     }
-    let lacks_bucket = cluster.is_some_and(|cluster| cluster["tieredStorage"].is_null());
+    let lacks_bucket = cluster.is_some_and(|cluster| cluster["bucket"].is_null());
     let mut config = Map::new();
     for (name, field) in spec.get("config").entries() {
         if name == "remote.storage.enable" && lacks_bucket && (field.peek() == true || field.peek() == "true") {
-            field.lose(
-                "left out, since the Cluster has no spec.tieredStorage; add both, or make the volumes large enough",
-            );
+            field.lose("left out, since the Cluster has no spec.bucket; add both, or make the volumes large enough");
         } else if let Some(value) = setting::convert(name, &field, |value| validate::topic_setting(name, value)) {
             config.insert(name.to_owned(), value);
         }

@@ -8,11 +8,11 @@ use anyhow::{Context as _, Result, bail, ensure};
 use k8s_openapi::jiff::Timestamp;
 use odradek_assembly::config::Config;
 use odradek_convert::validate::operator_settings;
+use odradek_crds::backup::Backup;
 use odradek_crds::cluster::{Listener, ListenerStatus, ListenerType};
 use odradek_crds::http_service::ServiceStatus;
 use odradek_crds::rest_proxy::RestProxy;
 use odradek_crds::security::AuthenticationType;
-use odradek_crds::tiered_storage::TieredStorage;
 use odradek_crds::topic::ClusterRef;
 use odradek_crds::{Cluster, ClusterStatus, names};
 use odradek_model::TIERED_STORAGE_ENABLE;
@@ -57,8 +57,8 @@ pub(in crate::dev) struct LocalCluster {
     pub(in crate::dev) rest_proxy: Option<RestProxy>,
     /// The address of the proxy for the files of Users.
     rest_proxy_url: Option<String>,
-    /// `spec.tieredStorage` of the files. Only `allTopics` applies, since a laptop must not use a real bucket unasked.
-    tiered_storage: Option<TieredStorage>,
+    /// `spec.backup` of the files. Their `spec.bucket` does not apply, since a laptop must not use a real bucket unasked.
+    backup: Option<Backup>,
 }
 
 impl LocalCluster {
@@ -82,15 +82,15 @@ impl LocalCluster {
         let is_reduced = is_default || brokers < replicas;
         let has_registry = cluster.spec.schema_registry.take().is_some();
         let rest_proxy = cluster.spec.rest_proxy.take();
-        let tiered_storage = cluster.spec.tiered_storage.take();
+        let (backup, restore_from) = (cluster.spec.backup.take(), cluster.spec.restore_from.take());
         let rebalance = cluster.spec.rebalance.take_if(|_| overrides.rebalances);
         let mut ignored = keep_used_fields(&mut cluster, brokers)?;
         cluster.spec.rebalance = rebalance;
-        if let Some(tiered) = &tiered_storage {
-            ignored.push(format!("spec.tieredStorage{}", if tiered.all_topics { " except allTopics" } else { "" }));
-            if tiered.restore_from.is_some() {
-                notes.push(format!("{source}: spec.tieredStorage.restoreFrom is not applied; use --restore-from"));
-            }
+        if backup.as_ref().is_some_and(|backup| *backup != Backup::default()) {
+            ignored.push("the fields of spec.backup".to_owned());
+        }
+        if restore_from.is_some() {
+            notes.push(format!("{source}: spec.restoreFrom is not applied; use --restore-from"));
         }
         if !ignored.is_empty() {
             notes.push(format!("{source}: without effect on one machine: {}", ignored.join(", ")));
@@ -129,15 +129,15 @@ impl LocalCluster {
             registry_url: None,
             rest_proxy,
             rest_proxy_url: None,
-            tiered_storage,
+            backup,
         };
         notes.extend(local.validate()?.settings.notices());
         Ok(local)
     }
 
-    /// Whether the files set `spec.tieredStorage.allTopics`.
+    /// Whether the files set `spec.backup`.
     pub(in crate::dev) fn backs_up_all_topics(&self) -> bool {
-        self.tiered_storage.as_ref().is_some_and(|tiered| tiered.all_topics)
+        self.backup.is_some()
     }
 
     /// Namespace and name.
@@ -354,12 +354,12 @@ spec:
     }
 
     #[test]
-    fn all_topics_applies_but_the_buckets_of_the_files_are_not_used() {
+    fn the_backup_applies_but_the_buckets_of_the_files_are_not_used() {
         assert!(!local(CLUSTER, None).unwrap().0.backs_up_all_topics());
-        let field = "  tieredStorage: {url: 's3://new', allTopics: true, restoreFrom: {url: 's3://old'}}";
+        let field = "  bucket: {url: 's3://new'}\n  backup: {}\n  restoreFrom: {url: 's3://old'}";
         let (cluster, notes) = local(&format!("{CLUSTER}{field}"), None).unwrap();
-        assert!(cluster.backs_up_all_topics() && cluster.cluster.spec.tiered_storage.is_none());
-        assert!(notes[0].contains("restoreFrom is not applied") && notes[1].ends_with("except allTopics"), "{notes:?}");
+        assert!(cluster.backs_up_all_topics() && cluster.cluster.spec.bucket.is_none());
+        assert!(notes[0].contains("restoreFrom is not applied") && notes[1].contains("spec.bucket"), "{notes:?}");
     }
 
     #[test]

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-# The files that a team keeps in Git. The scenario fills in the words in capitals, and enables restoreFrom after the loss.
+# The files that a team keeps in Git. The scenario fills in the words in capitals, and changes nothing after a loss.
 apiVersion: odradek.dev/v1alpha1
 kind: Cluster
 metadata:
@@ -16,16 +16,17 @@ spec:
   config:
     remote.log.snapshot.interval.ms: 20000
     remote.log.manager.task.interval.ms: 200
+    remote.log.probe.interval.ms: 3000
     group.initial.rebalance.delay.ms: 0
     offsets.topic.num.partitions: 3
     transaction.state.log.num.partitions: 3
     share.coordinator.state.topic.num.partitions: 3
-  tieredStorage:
+  bucket:
     url: STORE_URL
     endpoint: STORE_ENDPOINT
     credentialsSecret: bucket
-    allTopics: true
-    # restoreFrom: {url: "STORE_URL"}
+  backup:
+    restore: Automatic
 ---
 apiVersion: odradek.dev/v1alpha1
 kind: Topic

@@ -67,7 +67,9 @@ async fn deploy(cluster: &Cluster, store: &StoreServer) -> Result<()> {
     let metadata = json!({"name": "bucket", "namespace": NAMESPACE});
     let secret = json!({"apiVersion": "v1", "kind": "Secret", "metadata": metadata, "stringData": data});
     let mut brokers: Value = serde_yaml::from_str(&product::cluster_manifest(NAMESPACE, NAME, 1))?;
-    brokers["spec"]["tieredStorage"] = json!({"url": format!("{}/kafka", store.url()), "endpoint": store.endpoint(), "credentialsSecret": "bucket", "allTopics": true});
+    brokers["spec"]["bucket"] =
+        json!({"url": format!("{}/kafka", store.url()), "endpoint": store.endpoint(), "credentialsSecret": "bucket"});
+    brokers["spec"]["backup"] = json!({});
     brokers["spec"]["config"] = json!({
         "remote.log.snapshot.interval.ms": 1000,
         "remote.log.delete.delay.ms": DELETE_DELAY_MS,

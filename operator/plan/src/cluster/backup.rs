@@ -5,10 +5,9 @@
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use k8s_openapi::jiff::Timestamp;
-use odradek_crds::tiered_storage::{BackupStatus, MAX_UNPROTECTED_TOPICS};
+use odradek_crds::backup::{BackupStatus, MAX_UNPROTECTED_TOPICS};
 
-use super::tiered_storage::quote;
-use super::validated::ValidatedCluster;
+use super::bucket::quote;
 use crate::conditions::{ConditionStatus, NewCondition, new_condition};
 use crate::kafka::{BackupReport, ClusterView};
 
@@ -18,11 +17,6 @@ pub const CONDITION: &str = "BackedUp";
 /// Maximum age of the recovery point in intervals, as in the alert `OdradekBackupBehind`. A healthy backup can reach two: one
 /// until the next uploads begin, and one until they end.
 const MAX_INTERVALS: i64 = 3;
-
-/// Whether the spec asks for a backup of all topics.
-pub(super) fn is_enabled(valid: &ValidatedCluster) -> bool {
-    valid.tiered_storage.as_ref().is_some_and(|bucket| bucket.all_topics)
-}
 
 pub(super) fn status(report: &BackupReport) -> BackupStatus {
     let names = report.unprotected.iter().take(MAX_UNPROTECTED_TOPICS);
@@ -38,13 +32,13 @@ fn recovery_point(report: &BackupReport) -> Option<Timestamp> {
     Timestamp::from_second(report.recovery_point_ms / 1000).ok().filter(|_| report.recovery_point_ms > 0)
 }
 
-/// The condition of a Cluster with `allTopics`. It is never true without a current report.
+/// The condition of a Cluster with `spec.backup`. It is never true without a current report.
 pub(super) fn condition(view: Option<&ClusterView>, report: Option<&BackupReport>) -> NewCondition {
     let pending =
         |awaited: &str| new_condition(CONDITION, ConditionStatus::Unknown, "Pending", format!("waiting for {awaited}"));
     let Some(report) = report else { return pending("a report of the active controller") };
     if !report.is_enabled {
-        return pending("the active controller to restart with spec.tieredStorage.allTopics");
+        return pending("the active controller to restart with spec.backup");
     }
     // A setting from `kafka-configs` takes precedence over the spec, so only the brokers know the interval.
     let Some(interval_ms) = view.and_then(|view| view.tiered_storage.as_ref()?.snapshot_interval_ms) else {
@@ -54,7 +48,7 @@ pub(super) fn condition(view: Option<&ClusterView>, report: Option<&BackupReport
     if report.recovery_point_age_ms > max_age_ms {
         let cause = if report.lagging.is_empty() { String::new() } else { format!(": {}", quote(&report.lagging)) };
         let message = format!(
-            "the backup is more than {} s behind{cause}; see the condition TieredStorageReady and `odradek tiered-storage \
+            "the backup is more than {} s behind{cause}; see the condition BucketReady and `odradek tiered-storage \
              status`",
             max_age_ms / 1000
         );

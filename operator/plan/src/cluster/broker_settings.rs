@@ -9,11 +9,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use odradek_crds::ClusterSpec;
+use odradek_crds::backup::Backup;
 use odradek_crds::client_metrics::ClientMetrics;
 use odradek_crds::logging::Logging;
 use odradek_crds::names::{ADOPT_BUCKET_ANNOTATION, RESUME_BUCKET_ANNOTATION};
 use odradek_model::{
-    LOG_LEVEL, SettingNotice, TopicDefaults, TopicOverrides, TopicSettings, UnusedSetting, operator_setting,
+    BACKUP_HISTORY, LOG_LEVEL, SPARSE_HISTORY, SettingNotice, TopicDefaults, TopicOverrides, TopicSettings,
+    UnusedSetting, operator_setting,
 };
 
 use super::settings::{self, CheckedSettings};
@@ -37,6 +39,7 @@ impl BrokerSettings {
     pub(super) fn new(spec: &ClusterSpec, annotations: &BTreeMap<String, String>) -> Self {
         let mut checked = settings::broker_settings(&spec.config, spec.replicas);
         checked.accepted.extend(spec.client_metrics.iter().flat_map(client_metrics_settings));
+        checked.accepted.extend(spec.backup.iter().flat_map(history_settings));
         add_bucket_commands(annotations, &mut checked);
         Self {
             checked,
@@ -50,7 +53,7 @@ impl BrokerSettings {
         (!self.checked.errors.is_empty()).then(|| self.checked.errors.join("; "))
     }
 
-    /// All accepted keys of `spec.config`, and the settings that `spec.clientMetrics` and the annotations stand for.
+    /// All accepted keys of `spec.config`, and the settings that other fields and the annotations stand for.
     pub fn accepted(&self) -> &BTreeMap<String, String> {
         &self.checked.accepted
     }
@@ -208,6 +211,17 @@ fn add_bucket_commands(annotations: &BTreeMap<String, String>, checked: &mut Che
         return;
     }
     checked.accepted.extend(ids.into_iter().map(|(setting, id)| (setting.to_owned(), id.to_string())));
+}
+
+/// The broker settings for the history in `spec.backup`. They replace the same keys of `spec.config`.
+fn history_settings(spec: &Backup) -> Vec<(String, String)> {
+    const HOUR_MS: i64 = 3_600_000;
+    let settings =
+        [(BACKUP_HISTORY, spec.history_hours, HOUR_MS), (SPARSE_HISTORY, spec.daily_history_days, 24 * HOUR_MS)];
+    let setting = |(name, count, unit_ms): (&str, Option<i32>, i64)| {
+        Some((name.to_owned(), (i64::from(count?) * unit_ms).to_string()))
+    };
+    settings.into_iter().filter_map(setting).collect()
 }
 
 fn log_levels(logging: &Logging) -> String {

@@ -10,11 +10,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use k8s_openapi::api::core::v1::{PersistentVolume, PersistentVolumeClaim};
 use kube_core::ResourceExt;
 use odradek_crds::{Cluster, names};
+use uuid::Uuid;
 
 use super::lease::POD_UID_ANNOTATION;
 use super::volume::{self, Reuse};
 use super::{ObservedCluster, pod};
 use crate::failure::ValidationError;
+use crate::kafka::wire::kafka_id;
 
 /// Number of volumes in a message.
 const MAX_NAMED: usize = 10;
@@ -124,6 +126,21 @@ pub fn determine(cluster: &Cluster, observed: &ObservedCluster, own_id: &str) ->
     set
 }
 
+/// The Kafka cluster id that a Cluster gets unless it finds the volumes of an earlier one.
+pub(super) fn own_cluster_id(cluster: &Cluster) -> String {
+    cluster_id_from_uid(cluster.uid().and_then(|uid| Uuid::parse_str(&uid).ok()).unwrap_or_default())
+}
+
+/// Encodes a uid like Kafka's ids, as 22 characters of URL-safe base64. A leading `-` becomes `_`, since command
+/// lines would read an option (`Uuid.randomUuid` avoids it too).
+fn cluster_id_from_uid(uid: Uuid) -> String {
+    let mut text = kafka_id(uid);
+    if text.starts_with('-') {
+        text.replace_range(..1, "_");
+    }
+    text
+}
+
 /// What to do about claims without a cluster id, as they are after the loss of a Kubernetes cluster. `found` are the
 /// other ones.
 fn unidentified_volumes(cluster: &Cluster, unidentified: &[i32], found: &BTreeMap<i32, &str>) -> String {
@@ -200,7 +217,7 @@ fn zones(
 }
 
 /// Whether nothing ties a broker to its zone: it has never had a volume, has never held its Lease, and its pod has no node.
-fn has_never_started(cluster: &Cluster, observed: &ObservedCluster, id: i32) -> bool {
+pub(super) fn has_never_started(cluster: &Cluster, observed: &ObservedCluster, id: i32) -> bool {
     let mut known = cluster.status.iter().flat_map(|status| &status.brokers);
     let has_volume = |claim| volume::is_bound(claim) || volume::is_restored(claim);
     let has_started = known.any(|broker| broker.id == id && broker.volume.is_some())

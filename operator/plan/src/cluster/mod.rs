@@ -6,6 +6,7 @@ pub mod authority_source;
 pub mod backup;
 pub mod broker_settings;
 pub mod brokers;
+pub mod bucket;
 pub mod build;
 pub mod certificates;
 pub mod client_access;
@@ -34,7 +35,6 @@ pub mod route;
 pub mod service_step;
 pub mod settings;
 pub mod status;
-pub mod tiered_storage;
 pub mod validate;
 pub mod validated;
 pub mod version;
@@ -55,6 +55,9 @@ use k8s_openapi::jiff::tz::TimeZone;
 /// for volumes and Leases, which have no owner.
 #[derive(Clone, Debug, Default)]
 pub struct ObservedCluster {
+    /// Whether the brokers have just confirmed that they have stored nothing in their bucket. They are asked only if the spec
+    /// names another one.
+    pub is_bucket_unused: bool,
     /// PersistentVolumeClaims, found by name. A previous Cluster with this name may have left them.
     pub volume_claims: BTreeMap<i32, PersistentVolumeClaim>,
     pub stateful_sets: BTreeMap<i32, StatefulSet>,

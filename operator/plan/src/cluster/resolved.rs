@@ -4,8 +4,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use odradek_crds::backup::{RestoreFrom, RestorePolicy};
 use odradek_crds::cluster::ListenerAddress;
-use odradek_crds::tiered_storage::RestoreFrom;
 use serde::{Deserialize, Serialize};
 
 use crate::failure::PhaseFailure;
@@ -39,13 +39,15 @@ pub struct Image {
     pub pull_policy: String,
 }
 
-/// What `spec.tieredStorage.restoreFrom` means for a Cluster in its current state.
+/// What `spec.backup` and `spec.restoreFrom` mean for a Cluster in its current state.
 #[derive(Clone, Debug)]
 pub struct Restore {
-    /// What the brokers have to restore; `None` if the spec names no backup, or if the cluster already contains data.
+    /// What the brokers have to restore; `None` if they can start empty without a look at the bucket.
     pub source: Option<RestoreSource>,
     /// Whether the Cluster takes over the Secrets of a former Cluster with its name, although they carry another cluster id.
     pub takes_over_secrets: bool,
+    /// Whether the spec says how a Cluster without volumes begins. Otherwise the restored key of a CA waits for its volumes.
+    pub is_decided: bool,
 }
 
 /// The values of a restore that a broker's configuration file and pod depend on.
@@ -53,6 +55,12 @@ pub struct Restore {
 pub struct RestoreSource {
     /// The field of the spec, with the inherited endpoint and region. It names a Secret only if that needs its own mount.
     pub from: RestoreFrom,
+    /// What to do with the backup of the Cluster's own name; `None` if the spec has `restoreFrom`.
+    pub policy: Option<RestorePolicy>,
+    /// `spec.backup.ignore`.
+    pub ignored: Vec<String>,
+    /// The hash by which the brokers later report that they have carried out this `restoreFrom`.
+    pub request: Option<String>,
     /// Number of brokers that the restore waits for before it places the replicas.
     pub brokers: i32,
 }

@@ -22,8 +22,8 @@ const OPERATOR_SETTINGS: &[(&str, &str)] = &[
     ("log.dirs", "spec.storage"),
     ("node.id", "the operator"),
     ("process.roles", "the operator"),
-    (BACKUP_ENABLE, "spec.tieredStorage.allTopics"),
-    ("remote.log.storage.system.enable", "spec.tieredStorage"),
+    (BACKUP_ENABLE, "spec.backup"),
+    ("remote.log.storage.system.enable", "spec.bucket"),
     ("super.users", "spec.authorization"),
 ];
 

@@ -23,7 +23,7 @@ use super::http_service::ServiceKind;
 use super::resolved::{Broker, Storage};
 use super::rollout::{BrokerState, brokers_without_listener, is_done};
 use super::validated::{Pause, ValidatedCluster};
-use super::{ObservedCluster, backup, build, client_access, findings, maintenance, rebalance, restore, volume};
+use super::{ObservedCluster, backup, bucket, build, client_access, findings, maintenance, rebalance, restore, volume};
 use crate::conditions::{self, ConditionStatus, NewCondition, new_condition};
 use crate::failure::{PhaseFailure, WRITE_CONFLICT};
 use crate::kafka::{BackupReport, ClusterView, KafkaError, LogDirFindings};
@@ -68,8 +68,8 @@ pub struct ReconcileReport {
     pub auto_grow: Option<NewCondition>,
     /// The brokers whose volumes `spec.storage.autoGrow` can still enlarge.
     pub growable: BTreeSet<i32>,
-    /// The condition of `spec.tieredStorage`, if the Cluster has that field.
-    pub tiered_storage: Option<NewCondition>,
+    /// The condition of `spec.bucket`, if the Cluster has that field.
+    pub bucket: Option<NewCondition>,
     /// The state of the backup, if the active controller has reported it.
     pub backup: Option<BackupReport>,
     /// The conditions of the HTTP services that the Cluster has.
@@ -148,11 +148,15 @@ pub fn status(cluster: &Cluster, valid: &ValidatedCluster, report: &ReconcileRep
     let rollout = rollout::status(&previous, valid, report);
     let broker_list = brokers::status(&previous, valid, report, now);
     let ready = broker_list.iter().filter(|broker| broker.ready).count();
-    let mut new_conditions = new_conditions(cluster, valid, report, &rollout, &broker_list, now);
+    let restore = restore::status(cluster, &valid.settings, view);
+    let backups = BackupConditions {
+        restored: restore::condition(cluster, view, restore.as_ref()),
+        backed_up: valid.backup.is_some().then(|| backup::condition(view, report.backup.as_ref())),
+    };
+    let mut new_conditions = new_conditions(cluster, valid, report, (&rollout, &broker_list), &backups, now);
     let ids: Vec<i32> = broker_list.iter().map(|broker| broker.id).collect();
     new_conditions.extend(findings::conditions(&report.findings, &ids, &previous.conditions));
-    let has_backup = backup::is_enabled(valid);
-    new_conditions.extend(has_backup.then(|| backup::condition(view, report.backup.as_ref())));
+    new_conditions.extend(backups.restored.into_iter().chain(backups.backed_up));
     // A new cluster has none until it is complete.
     let was_complete = previous.version.is_some() || rollout.reason == COMPLETE;
     let version = rollout::reported_version(valid, report).filter(|_| was_complete).map(str::to_owned);
@@ -174,7 +178,9 @@ pub fn status(cluster: &Cluster, valid: &ValidatedCluster, report: &ReconcileRep
         rollout: Some(rollout),
         rebalance: report.scaling.rebalance.clone().or(previous.rebalance),
         maintenance: valid.window.status().cloned(),
-        backup: report.backup.as_ref().map(backup::status).or(previous.backup).filter(|_| has_backup),
+        backup: report.backup.as_ref().map(backup::status).or(previous.backup).filter(|_| valid.backup.is_some()),
+        bucket: valid.bucket_url.as_ref().map(|url| bucket::status(url, previous.bucket.as_ref(), view)),
+        restore,
         conditions: conditions::merge(&previous.conditions, new_conditions, generation, now),
     }
 }
@@ -218,12 +224,30 @@ pub fn is_idle(rollout: &RolloutStatus) -> bool {
 /// Reason while a pod mounts a volume that has to be deleted.
 pub const VOLUME_MOUNTED: &str = "VolumeMounted";
 
+/// The conditions about backups. The summary depends on them.
+struct BackupConditions {
+    restored: Option<NewCondition>,
+    backed_up: Option<NewCondition>,
+}
+
+impl BackupConditions {
+    /// The reason and the message of `Stalled`, if the restore or the bucket needs a person. Only a blocked restore counts while
+    /// the operator has other work, since no broker becomes ready before it ends.
+    fn stall(&self, report: &ReconcileReport, is_busy: bool) -> Option<(&'static str, String)> {
+        let of_bucket = report.bucket.as_ref().and_then(|ready| bucket::stall(ready, self.backed_up.as_ref()));
+        let of_restore = self.restored.as_ref().and_then(restore::stall);
+        let is_blocked = report.is_restoring() && of_restore.is_some();
+        // A missing Secret is the cause of a blocked restore.
+        of_bucket.or(of_restore).filter(|_| is_blocked || !is_busy)
+    }
+}
+
 fn new_conditions(
     cluster: &Cluster,
     valid: &ValidatedCluster,
     report: &ReconcileReport,
-    rollout: &RolloutStatus,
-    brokers: &[BrokerStatus],
+    (rollout, brokers): (&RolloutStatus, &[BrokerStatus]),
+    backups: &BackupConditions,
     now: &Time,
 ) -> Vec<NewCondition> {
     let available = available(cluster, report, brokers);
@@ -236,8 +260,7 @@ fn new_conditions(
     let refused = configuration::refused(valid, report);
     let external = ExternalAddresses { cluster: &valid.name, listeners: &valid.listeners, observed: &report.observed };
     let listeners_ready = external.condition(&valid.brokers.iter().map(|broker| broker.id).collect::<Vec<_>>());
-    let restored = restore::condition(cluster, &valid.settings, report.view.iter().flatten().next());
-    let restoring = restored.clone().filter(|_| report.is_restoring());
+    let restoring = backups.restored.clone().filter(|_| report.is_restoring());
     let restoring = restoring.map(|stage| NewCondition { reason: restore::RESTORING.into(), ..stage });
     let is_paused = valid.pause == Pause::Everything;
     // During a pause, Ready says whether clients can use what there is.
@@ -263,9 +286,9 @@ fn new_conditions(
     };
     // The other phases go on although a field was refused.
     let is_refused = !is_paused && (pending.is_none() || !has_brokers || !valid.may_create);
-    if let Some((reason, message)) =
-        failed.map(|failure| (failure.reason, failure.message.clone())).or_else(|| refused.filter(|_| is_refused))
-    {
+    let stall =
+        failed.map(|failure| (failure.reason, failure.message.clone())).or_else(|| refused.filter(|_| is_refused));
+    if let Some((reason, message)) = stall.or_else(|| backups.stall(report, pending.is_some()).filter(|_| !is_paused)) {
         summarize(
             new_condition("Ready", false, reason, message.clone()),
             new_condition("Reconciling", false, "Stalled", WAITING_FOR_USER),
@@ -297,8 +320,7 @@ fn new_conditions(
     all.extend(listeners_ready);
     all.extend(report.http_services.clone());
     all.extend(report.auto_grow.clone());
-    all.extend(report.tiered_storage.clone());
-    all.extend(restored);
+    all.extend(report.bucket.clone());
     all.extend(balanced);
     all.extend(scaling::blocked(valid, report));
     all.extend(placement::warnings(valid, &report.observed));

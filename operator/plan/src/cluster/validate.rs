@@ -9,7 +9,6 @@ use odradek_crds::cluster::Listener;
 use odradek_crds::security::CertificateAuthority;
 use odradek_crds::storage::StorageType;
 use odradek_crds::{Cluster, names};
-use uuid::Uuid;
 
 use super::authority_source::AuthoritySource;
 use super::broker_settings::BrokerSettings;
@@ -23,10 +22,9 @@ use super::resolved::{Broker, Image, Storage};
 use super::validated::{Pause, ValidatedCluster};
 use super::version::{self, TargetVersion};
 use super::volume_growth::size_of_new;
-use super::{ObservedCluster, brokers, build, http_service, pod, restore, volume};
+use super::{ObservedCluster, brokers, bucket, build, http_service, pod, restore, volume};
 use crate::failure::ValidationError;
 use crate::fingerprint;
-use crate::kafka::wire::kafka_id;
 use crate::quantity::{bytes, requirements};
 use crate::request_history::RequestHistory;
 
@@ -48,10 +46,9 @@ pub fn validate(cluster: &Cluster, observed: &ObservedCluster, operator: &Operat
     let spec = &cluster.spec;
     let name = cluster.name_any();
     let owner = cluster.controller_owner_ref(&()).expect("objects of the API server have a uid");
-    let uid = Uuid::parse_str(&owner.uid).unwrap_or_else(|_| Uuid::nil());
     let mut errors = Vec::new();
 
-    let set = brokers::determine(cluster, observed, &cluster_id_from_uid(uid));
+    let set = brokers::determine(cluster, observed, &brokers::own_cluster_id(cluster));
     errors.extend(set.refusal.clone());
     let target = version::target(cluster, observed, &operator.version);
     errors.extend(target.refusal.clone());
@@ -77,25 +74,16 @@ pub fn validate(cluster: &Cluster, observed: &ObservedCluster, operator: &Operat
         Storage::Ephemeral { size: None }
     });
 
-    let mut authority = |spec: &Option<CertificateAuthority>, annotation: &str| {
-        let requested = cluster.annotations().get(annotation).map(String::as_str);
-        let (source, unknown) = AuthoritySource::new(spec.as_ref(), requested);
-        let message = |value| {
-            format!("metadata.annotations[{annotation:?}]: {value:?} is unknown; use publish, use, finish or cancel")
-        };
-        errors.extend(unknown.map(|value| invalid("InvalidAnnotation", message(value))));
-        source
-    };
-    let cluster_ca = authority(&spec.cluster_ca, names::REPLACE_CLUSTER_CA_ANNOTATION);
-    let clients_ca = authority(&spec.clients_ca, names::REPLACE_CLIENTS_CA_ANNOTATION);
-
+    let cluster_ca = authority(cluster, spec.cluster_ca.as_ref(), names::REPLACE_CLUSTER_CA_ANNOTATION, &mut errors);
+    let clients_ca = authority(cluster, spec.clients_ca.as_ref(), names::REPLACE_CLIENTS_CA_ANNOTATION, &mut errors);
     let window = window(cluster, observed, &mut errors);
 
     let images = Images { cluster, observed, operator, target: &target };
     let external = ExternalAddresses { cluster: &name, listeners: &spec.listeners, observed };
     let external_hosts = external.bootstrap_hosts();
     let mut brokers = resolve_brokers(&set, &settings, &storage, &images, &external);
-    errors.extend(assign_bucket(cluster, &mut brokers).err());
+    let bucket_url = bucket::assign(cluster, observed, &mut brokers, &mut errors);
+    advise_restore(cluster, &mut brokers);
     let pause = pause(cluster);
     if pause == Pause::Everything {
         // There will be no new ones.
@@ -121,7 +109,9 @@ pub fn validate(cluster: &Cluster, observed: &ObservedCluster, operator: &Operat
         cluster_ca,
         clients_ca,
         storage,
-        tiered_storage: spec.tiered_storage.clone(),
+        bucket: spec.bucket.clone(),
+        bucket_url,
+        backup: spec.backup.clone(),
         restore,
         zone_label: spec.rack.is_some().then(|| zone_label(cluster)),
         host_spread: spec.host_spread.unwrap_or_default(),
@@ -142,6 +132,21 @@ pub fn validate(cluster: &Cluster, observed: &ObservedCluster, operator: &Operat
         errors,
         name,
     }
+}
+
+/// Where a CA comes from, with the step of its replacement that the annotation requests.
+fn authority(
+    cluster: &Cluster,
+    spec: Option<&CertificateAuthority>,
+    annotation: &str,
+    errors: &mut Vec<ValidationError>,
+) -> AuthoritySource {
+    let (source, unknown) = AuthoritySource::new(spec, cluster.annotations().get(annotation).map(String::as_str));
+    let message = |value| {
+        format!("metadata.annotations[{annotation:?}]: {value:?} is unknown; use publish, use, finish or cancel")
+    };
+    errors.extend(unknown.map(|value| invalid("InvalidAnnotation", message(value))));
+    source
 }
 
 /// The values of the annotation that requests a restart. Neither its removal, for example by a GitOps tool, nor a return to an
@@ -252,35 +257,22 @@ fn resolve_brokers(
         .collect()
 }
 
-/// Gives the brokers the bucket of the spec, unless a claim records another one. The API server prevents a change of the bucket
-/// only within one Cluster resource, but the volumes outlive it. Brokers with another bucket could not read their older
-/// records, and would spread each partition over two buckets.
-fn assign_bucket(cluster: &Cluster, brokers: &mut [Broker]) -> Result<(), ValidationError> {
-    let wanted = cluster.spec.tiered_storage.as_ref().map(|spec| spec.url.trim_end_matches('/'));
-    let other = brokers
-        .iter()
-        .find_map(|broker| Some((broker.id, broker.bucket.clone().filter(|url| Some(url.as_str()) != wanted)?)));
-    let Some((id, url)) = other else {
-        for broker in brokers {
-            broker.bucket = wanted.map(str::to_owned);
-        }
-        return Ok(());
+/// If all volumes are gone, no broker can be refilled from another one, but the backup still has the records.
+fn advise_restore(cluster: &Cluster, brokers: &mut [Broker]) {
+    let is_gone = |broker: &Broker| {
+        broker.volume_fault.as_ref().is_some_and(|fault| [volume::MISSING, volume::LOST].contains(&fault.reason))
     };
-    let step = if wanted.is_some() {
-        "set spec.deletionPolicy to Retain, delete the Cluster, and create it again with that URL"
-    } else {
-        "add spec.tieredStorage with that URL"
-    };
-    let message = format!(
-        "spec.tieredStorage.url: the older records of volume {} are in {url}; {step}; if no topic uses that bucket, or if you \
-         have copied all its objects to the new one, remove the annotation {} from each claim instead",
-        names::volume_claim(&cluster.name_any(), id),
-        names::BUCKET_ANNOTATION
-    );
-    for broker in brokers {
-        broker.image = None;
+    if (cluster.spec.backup.is_none() && cluster.spec.restore_from.is_none()) || !brokers.iter().all(is_gone) {
+        return;
     }
-    Err(invalid("BucketChanged", message))
+    for fault in brokers.iter_mut().filter_map(|broker| broker.volume_fault.as_mut()) {
+        fault.message = format!(
+            "all volumes of this Cluster are gone; if they cannot be brought back, then {}, which loses what was written after \
+             status.backup.recoveryPoint. {}",
+            restore::how_to_begin_again(cluster),
+            fault.message
+        );
+    }
 }
 
 /// The label of the nodes with their zone.
@@ -291,16 +283,6 @@ pub fn zone_label(cluster: &Cluster) -> String {
 /// The object of a broker, or else that of the first one: a new broker is like the existing ones.
 fn present<T>(objects: &BTreeMap<i32, T>, id: i32) -> Option<&T> {
     objects.get(&id).or_else(|| objects.values().next())
-}
-
-/// Encodes a uid like Kafka's ids, as 22 characters of URL-safe base64. A leading `-` becomes `_`, since command
-/// lines would read an option (`Uuid.randomUuid` avoids it too).
-fn cluster_id_from_uid(uid: Uuid) -> String {
-    let mut text = kafka_id(uid);
-    if text.starts_with('-') {
-        text.replace_range(..1, "_");
-    }
-    text
 }
 
 fn storage(cluster: &Cluster, set: &BrokerSet, observed: &ObservedCluster) -> Result<Storage, ValidationError> {
@@ -382,18 +364,4 @@ fn default_pull_policy(image: &str) -> &'static str {
     let last = image.rsplit('/').next().unwrap_or_default();
     let is_latest = last.ends_with(":latest") || !last.contains([':', '@']);
     if is_latest { "Always" } else { "IfNotPresent" }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_cluster_id_from_a_uid_is_stable_and_has_kafkas_format() {
-        let uid = Uuid::parse_str("01234567-89ab-cdef-0123-456789abcdef").unwrap();
-        assert_eq!(cluster_id_from_uid(uid), "ASNFZ4mrze8BI0VniavN7w");
-        assert!(cluster_id_from_uid(Uuid::from_u128(u128::MAX << 122)).starts_with('_'));
-        let dash = Uuid::parse_str("fb000000-0000-4000-8000-000000000000").unwrap();
-        assert!(!cluster_id_from_uid(dash).starts_with('-'));
-    }
 }

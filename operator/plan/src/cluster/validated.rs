@@ -6,11 +6,12 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use k8s_openapi::api::core::v1::ResourceRequirements;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
+use odradek_crds::backup::Backup;
+use odradek_crds::bucket::Bucket;
 use odradek_crds::cluster::Listener;
 use odradek_crds::network::NetworkPolicyPeer;
 use odradek_crds::security::Authorization;
 use odradek_crds::template::{HostSpread, Template};
-use odradek_crds::tiered_storage::TieredStorage;
 
 use super::authority_source::AuthoritySource;
 use super::broker_settings::BrokerSettings;
@@ -73,7 +74,11 @@ pub struct ValidatedCluster {
     /// Storage of the brokers.
     pub storage: Storage,
     /// The bucket for the older records of topics.
-    pub tiered_storage: Option<TieredStorage>,
+    pub bucket: Option<Bucket>,
+    /// The URL of the bucket that the brokers have or get. It differs from the spec while a change is refused.
+    pub bucket_url: Option<String>,
+    /// The backup that the spec asks for.
+    pub backup: Option<Backup>,
     /// The restore from the bucket of another Cluster.
     pub restore: Restore,
     /// Label of the nodes with their zone; `None` if the brokers are not distributed over zones.

@@ -195,7 +195,7 @@ pub fn find_fault(
     }
     if claim.status.as_ref().and_then(|status| status.phase.as_deref()) == Some("Lost") {
         return fault(
-            "VolumeLost",
+            LOST,
             true,
             format!(
                 "PersistentVolumeClaim {name} has lost its PersistentVolume; restore the PersistentVolume with the \
@@ -212,6 +212,8 @@ pub fn find_fault(
 const MAX_NAMED: usize = 5;
 /// Reason of a claim that does not exist although the broker had one.
 pub const MISSING: &str = "VolumeMissing";
+/// Reason of a claim whose PersistentVolume does not exist any more.
+pub(super) const LOST: &str = "VolumeLost";
 
 /// The value of the annotation that gives up the volume of a broker. `released` is the last one that has had its
 /// effect.

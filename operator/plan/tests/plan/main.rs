@@ -5,6 +5,7 @@
 
 mod backup;
 mod balancing;
+mod bucket;
 mod build_expected;
 mod connect;
 mod connect_worker;
@@ -22,6 +23,5 @@ mod real_broker;
 mod rest_proxy;
 mod routes;
 mod schema_registry;
-mod tiered_storage;
 mod users;
 mod volume_growth;

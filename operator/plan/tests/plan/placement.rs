@@ -99,7 +99,7 @@ fn conflicts_and_typing_errors_are_refused_with_their_field() {
 
 #[test]
 fn all_volumes_variables_and_mounts_of_the_operator_are_reserved() {
-    let with_bucket = cluster("{tieredStorage: {url: 's3://records', credentialsSecret: a, caSecret: b}}");
+    let with_bucket = cluster("{bucket: {url: 's3://records', credentialsSecret: a, caSecret: b}}");
     let own = pod_of(&with_bucket, &ObservedCluster::default(), 0);
     let container = &own.containers[0];
     let volumes = own.volumes.iter().flatten().map(|volume| json!({"volumes": [volume]}));

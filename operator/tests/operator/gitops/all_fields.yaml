@@ -30,7 +30,7 @@ spec:
     onScaleIn: Retain
     autoGrow: {maxSize: 2048Mi}
     volumes: [{id: 0, size: 1024Mi, class: fast}]
-  tieredStorage:
+  bucket:
     url: s3://records/kafka/
     endpoint: https://minio.example.com:9000
     region: eu-central-1
@@ -40,16 +40,17 @@ spec:
     credentialsSecret: bucket
     caSecret: company-ca
     proxy: http://proxy.example.com:3128
-    allTopics: true
-    restoreFrom:
-      url: s3://former/kafka/
-      clusterId: Fb3pXaYpTjOBkB1mPZ0u8g
-      snapshot: 7
-      acceptLoss: true
-      endpoint: https://former.example.com:9000
-      region: eu-west-1
-      addressingStyle: path
-      credentialsSecret: former-bucket
+  backup: {restore: Automatic, ignore: [b, a], historyHours: 48, dailyHistoryDays: 30}
+  restoreFrom:
+    url: s3://former/kafka/
+    clusterId: Fb3pXaYpTjOBkB1mPZ0u8g
+    snapshot: 7
+    newest: true
+    acceptLoss: true
+    endpoint: https://former.example.com:9000
+    region: eu-west-1
+    addressingStyle: path
+    credentialsSecret: former-bucket
   authorization: {type: simple, superUsers: [root, admin]}
   access:
   - namespaces: {from: Names, names: [team-b, team-a]}
@@ -152,6 +153,18 @@ spec:
       volumes: [{name: scratch, emptyDir: {}}]
       volumeMounts: [{name: scratch, mountPath: /scratch}]
       sidecars: [{name: agent, image: "registry.example.com/agent:1", resources: {limits: {cpu: 1000m}}}]
+---
+# These fields cannot be combined with the choice of the first Cluster.
+apiVersion: odradek.dev/v1alpha1
+kind: Cluster
+metadata:
+  name: moment
+spec:
+  replicas: 1
+  listeners: [{name: plain, port: 9092, type: internal}]
+  storage: {type: ephemeral}
+  bucket: {url: "s3://records/moment"}
+  restoreFrom: {clusterName: shop/orders, at: "2026-08-01T14:00:00.250+02:00"}
 ---
 apiVersion: odradek.dev/v1alpha1
 kind: Topic

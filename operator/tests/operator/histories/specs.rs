@@ -47,7 +47,7 @@ pub(super) fn cluster_patch(namespaces: &Namespaces, place: Namespace, present: 
             json!({"rebalance": {"onLoad": on_load, "onFullVolume": on_full_volume}})
         }
         ClusterEdit::AddBucket => json!({
-            "tieredStorage": {"url": "s3://records/home", "credentialsSecret": BUCKET_SECRET},
+            "bucket": {"url": "s3://records/home", "credentialsSecret": BUCKET_SECRET},
             "config": {"remote.log.probe.interval.ms": 1000},
         }),
     };

@@ -11,6 +11,7 @@ use kube::ResourceExt;
 use kube::api::{DeleteParams, ListParams, ObjectMeta, Patch, PatchParams, PostParams};
 use odradek_crds::names;
 use odradek_e2e::control_plane::ControlPlaneOptions;
+use odradek_plan::kafka::RestoreView;
 use serde::Deserialize;
 use serde_json::json;
 
@@ -29,6 +30,10 @@ pub(crate) enum Fault {
     PartitionOffline,
     /// The pods are ready, but the operator cannot connect to them.
     BrokersUnreachable,
+    /// New pods run without becoming ready, and their brokers wait for a decision about a backup.
+    RestoreBlocked,
+    /// The same while the brokers copy a backup.
+    RestoreRunning,
 }
 
 /// A control plane with the controllers that [`play`] needs.
@@ -57,7 +62,8 @@ pub(crate) async fn play(test: &TestEnvironment, cluster: &str, fault: Option<Fa
     // Read after the pods, so that it has the evictions of all pods that are being deleted.
     let budget = test.api::<PodDisruptionBudget>().get_opt(&names::disruption_budget(cluster)).await?;
     let evicted = budget.and_then(|budget| budget.status?.disrupted_pods).unwrap_or_default();
-    let (mut brokers, mut versions, mut to_start) = (Vec::new(), BTreeMap::new(), Vec::new());
+    let (mut brokers, mut versions, mut to_start, mut restoring) =
+        (Vec::new(), BTreeMap::new(), Vec::new(), Vec::new());
     for pod in present {
         let name = pod.name_any();
         let id = names::broker_of_pod(cluster, &name).unwrap();
@@ -73,12 +79,23 @@ pub(crate) async fn play(test: &TestEnvironment, cluster: &str, fault: Option<Fa
             if !is_stuck && !evicted.contains_key(&name) {
                 pods.delete(&name, &DeleteParams::default().grace_period(0)).await?;
             }
+        } else if matches!(fault, Some(Fault::RestoreBlocked | Fault::RestoreRunning)) {
+            restoring.push(name);
         } else if !is_running && fault != Some(Fault::PodsDoNotStart) {
             to_start.push((name, id));
         }
     }
     // First, since a broker registers with its version before its pod is ready.
     serve(test, cluster, &brokers, &versions, fault);
+    for name in restoring {
+        let state = json!({"name": "kafka", "started": true, "ready": false, "restartCount": 0, "image": "i", "imageID": "i", "state": {"running": {}}});
+        pods.patch_status(
+            &name,
+            &PatchParams::default(),
+            &Patch::Merge(json!({"status": {"containerStatuses": [state]}})),
+        )
+        .await?;
+    }
     for (name, id) in to_start {
         let node = ObjectReference { name: Some(format!("node-{id}")), ..ObjectReference::default() };
         let metadata = ObjectMeta { name: Some(name.clone()), ..ObjectMeta::default() };
@@ -108,6 +125,11 @@ fn serve(
     match fault {
         Some(Fault::PartitionOffline) => kafka.lose_leaders(namespace, cluster, &["orders-0"]),
         Some(Fault::BrokersUnreachable) => kafka.disconnect(namespace, cluster),
+        Some(fault @ (Fault::RestoreBlocked | Fault::RestoreRunning)) => kafka.with_view(namespace, cluster, |view| {
+            let problem =
+                (fault == Fault::RestoreBlocked).then(|| "the bucket contains a backup of this name".to_owned());
+            view.restore = Some(RestoreView { stage: "Copying".into(), problem, ..RestoreView::default() });
+        }),
         _ => {}
     }
 }

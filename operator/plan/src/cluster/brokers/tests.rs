@@ -212,3 +212,12 @@ fn a_broker_whose_volume_and_stateful_set_are_lost_is_remembered() {
     let set = determine(&cluster(2, &status), &ObservedCluster::default(), OWN);
     assert_eq!((set.cluster_id.as_str(), set.had_volume), ("reused", [0, 1].into()));
 }
+
+#[test]
+fn a_cluster_id_from_a_uid_is_stable_and_has_kafkas_format() {
+    let uid = Uuid::parse_str("01234567-89ab-cdef-0123-456789abcdef").unwrap();
+    assert_eq!(cluster_id_from_uid(uid), "ASNFZ4mrze8BI0VniavN7w");
+    assert!(cluster_id_from_uid(Uuid::from_u128(u128::MAX << 122)).starts_with('_'));
+    let dash = Uuid::parse_str("fb000000-0000-4000-8000-000000000000").unwrap();
+    assert!(!cluster_id_from_uid(dash).starts_with('-'));
+}

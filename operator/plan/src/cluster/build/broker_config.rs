@@ -4,9 +4,10 @@
 use std::collections::BTreeMap;
 
 use k8s_openapi::api::core::v1::ConfigMap;
+use odradek_crds::backup::RestorePolicy;
+use odradek_crds::bucket::{AddressingStyle, Bucket, UploadChecksum};
 use odradek_crds::cluster::{Listener, ListenerType};
 use odradek_crds::names;
-use odradek_crds::tiered_storage::{AddressingStyle, TieredStorage, UploadChecksum};
 use odradek_model::BACKUP_ENABLE;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
@@ -14,7 +15,6 @@ use serde_json::{Value, json};
 use super::access::SECRET_FILE;
 use super::listener_security::{self, AUTHORITY_FILE, Sasl, Tls};
 use super::owned_metadata;
-use crate::cluster::backup;
 use crate::cluster::external::to_text;
 use crate::cluster::pod_layout::{
     BUCKET_CA_FOLDER, BUCKET_CREDENTIALS_FOLDER, CONFIG_FOLDER, DATA_FOLDER, FILE, RESTORE_CREDENTIALS_FOLDER,
@@ -33,6 +33,8 @@ const PRIVATE_LISTENER: &str = "PRIVATE";
 #[serde(rename_all = "camelCase")]
 struct BrokerConfig<'a> {
     cluster_id: &'a str,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    cluster_name: Option<String>,
     broker_id: i32,
     data_folder: &'a str,
     listeners: Vec<BrokerListener>,
@@ -111,7 +113,7 @@ struct StoreConfig<'a> {
     proxy: Option<&'a str>,
 }
 
-fn store_config(spec: &TieredStorage) -> StoreConfig<'_> {
+fn store_config(spec: &Bucket) -> StoreConfig<'_> {
     StoreConfig {
         url: &spec.url,
         endpoint: spec.endpoint.as_deref(),
@@ -133,16 +135,25 @@ struct RestoreConfig<'a> {
     #[serde(skip_serializing_if = "Option::is_none")]
     cluster_id: Option<&'a str>,
     #[serde(skip_serializing_if = "Option::is_none")]
+    cluster_name: Option<&'a str>,
+    #[serde(skip_serializing_if = "Option::is_none")]
     snapshot: Option<i64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    at: Option<&'a str>,
+    newest: bool,
     accept_loss: bool,
+    mode: &'static str,
+    ignore: &'a [String],
+    #[serde(skip_serializing_if = "Option::is_none")]
+    request_id: Option<&'a str>,
 }
 
-fn restore_config<'a>(bucket: &'a TieredStorage, source: &'a RestoreSource) -> RestoreConfig<'a> {
+fn restore_config<'a>(bucket: &'a Bucket, source: &'a RestoreSource) -> RestoreConfig<'a> {
     let (own, from) = (store_config(bucket), &source.from);
     let credentials = from.credentials_secret.is_some().then_some(RESTORE_CREDENTIALS_FOLDER);
     RestoreConfig {
         store: StoreConfig {
-            url: &from.url,
+            url: from.url.as_deref().unwrap_or(own.url),
             endpoint: from.endpoint.as_deref(),
             region: from.region.as_deref(),
             addressing_style: from.addressing_style,
@@ -153,8 +164,18 @@ fn restore_config<'a>(bucket: &'a TieredStorage, source: &'a RestoreSource) -> R
         },
         brokers: source.brokers,
         cluster_id: from.cluster_id.as_deref(),
+        cluster_name: from.cluster_name.as_deref(),
         snapshot: from.snapshot,
+        at: from.at.as_deref(),
+        newest: from.newest.unwrap_or_default(),
         accept_loss: from.accept_loss.unwrap_or_default(),
+        mode: match source.policy {
+            None => "requested",
+            Some(RestorePolicy::Automatic) => "automatic",
+            Some(RestorePolicy::Ask) => "ask",
+        },
+        ignore: &source.ignored,
+        request_id: source.request.as_deref(),
     }
 }
 
@@ -192,12 +213,13 @@ pub(super) fn config_map(valid: &ValidatedCluster, broker: &Broker, restore: Opt
     let mut config = listener_security::with_authorization(&broker.config, valid);
     // A rejected `spec.config` may have kept the value of the present file.
     config.remove(BACKUP_ENABLE);
-    if valid.tiered_storage.is_some() {
+    if valid.bucket.is_some() {
         // Brokers without the line would continue an earlier backup.
-        config.insert(BACKUP_ENABLE.to_owned(), backup::is_enabled(valid).to_string());
+        config.insert(BACKUP_ENABLE.to_owned(), valid.backup.is_some().to_string());
     }
     let file = BrokerConfig {
         cluster_id: &valid.cluster_id,
+        cluster_name: valid.bucket.is_some().then(|| format!("{}/{}", valid.namespace, valid.name)),
         broker_id: broker.id,
         data_folder: DATA_FOLDER,
         listeners: client_listeners(valid, broker)
@@ -210,8 +232,8 @@ pub(super) fn config_map(valid: &ValidatedCluster, broker: &Broker, restore: Opt
         coordination: Coordination { kubernetes: KubernetesCoordination { cluster_name: &valid.name } },
         discovery: Discovery { host: names::brokers_host(&valid.name, &valid.namespace), port: names::PRIVATE_PORT },
         log: LogConfig { format: "json", level_file: format!("{CONFIG_FOLDER}/{LOG_LEVEL_FILE}") },
-        tiered_storage: valid.tiered_storage.as_ref().map(store_config),
-        restore_from: valid.tiered_storage.as_ref().zip(restore).map(|(bucket, source)| restore_config(bucket, source)),
+        tiered_storage: valid.bucket.as_ref().map(store_config),
+        restore_from: valid.bucket.as_ref().zip(restore).map(|(bucket, source)| restore_config(bucket, source)),
         config,
     };
     let yaml = serde_yaml::to_string(&file).expect("texts and numbers are always valid YAML");

@@ -16,9 +16,9 @@ use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{LabelSelector, ObjectMeta};
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 use kube_core::ResourceExt;
+use odradek_crds::bucket::Bucket;
 use odradek_crds::names;
 use odradek_crds::template::PodTemplate;
-use odradek_crds::tiered_storage::TieredStorage;
 
 use super::broker_config::client_listeners;
 use super::listener_security::{AUTHORITY_FILE, CERTIFICATE_FILE, CLIENTS_AUTHORITY_FILE, KEY_FILE};
@@ -73,7 +73,7 @@ pub(super) fn stateful_set(
 ) -> StatefulSet {
     let selector = broker_selector(valid, broker.id);
     let mut template = pod_template(valid, broker, image, config_map);
-    if let Some(bucket) = &valid.tiered_storage {
+    if let Some(bucket) = &valid.bucket {
         mount_bucket_secrets(template.spec.get_or_insert_default(), bucket, restore);
     }
     add_to_pod(template.spec.get_or_insert_default(), valid, broker, additions);
@@ -196,7 +196,7 @@ fn config_hash(config_map: &ConfigMap) -> String {
 
 /// The webhooks of EKS and AKS read the ServiceAccount's annotations only when a pod is created, so a change needs new pods.
 fn identity_hash(valid: &ValidatedCluster) -> Option<String> {
-    let uses_identity = valid.tiered_storage.as_ref()?.credentials_secret.is_none();
+    let uses_identity = valid.bucket.as_ref()?.credentials_secret.is_none();
     let annotations = &valid.template.service_account.as_ref()?.metadata.as_ref()?.annotations;
     (uses_identity && !annotations.is_empty()).then(|| fingerprint::of(&serde_json::json!(annotations)))
 }
@@ -254,7 +254,7 @@ fn pod_spec(valid: &ValidatedCluster, broker: &Broker, image: &Image, given: &Po
 }
 
 /// Mounts the Secrets for the bucket. They are optional, since a problem with the store must not keep a broker from starting.
-fn mount_bucket_secrets(pod: &mut PodSpec, bucket: &TieredStorage, restore: Option<&RestoreSource>) {
+fn mount_bucket_secrets(pod: &mut PodSpec, bucket: &Bucket, restore: Option<&RestoreSource>) {
     let source_secret = restore.and_then(|source| source.from.credentials_secret.clone());
     // The Secret of a CA may also contain its private key.
     let certificates = Some(vec![key_to_path("ca.crt", AUTHORITY_FILE)]);

@@ -92,7 +92,9 @@ impl SecretWriter<'_> {
     /// whose data is gone: then it may be replaced. Restored keys wait for their volumes. A Cluster with ephemeral
     /// storage has no volumes to wait for, and takes them over. So does a Cluster that is restored from a bucket.
     pub(super) fn check_kept<'s>(&self, live: Option<&'s Secret>) -> Result<Option<&'s Secret>, PhaseFailure> {
-        if live.is_some_and(|live| self.may_take_over(live)) {
+        if live
+            .is_some_and(|live| self.may_take_over(live) && (self.valid.restore.is_decided || !has_restored_key(live)))
+        {
             return Ok(live);
         }
         if let Some(live) = live.filter(|live| self.is_left_over(live) && has_restored_key(live)) {
@@ -100,8 +102,9 @@ impl SecretWriter<'_> {
                 return Ok(Some(live));
             }
             let message = format!(
-                "Secret {} was restored, but not the volumes of its Kafka cluster; restore their claims, set \
-                 spec.tieredStorage.restoreFrom, or delete the Secret to start with empty volumes and a new CA",
+                "Secret {} was restored, but not the volumes of its Kafka cluster; restore their claims; or restore \
+                 a backup, with spec.backup.restore: Automatic or with spec.restoreFrom; as a last resort, delete the \
+                 Secret to start with empty volumes and a new CA",
                 live.name_any()
             );
             return Err(PhaseFailure { reason: VOLUMES_NOT_RESTORED, message, stalled: true });

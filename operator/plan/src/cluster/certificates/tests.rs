@@ -396,13 +396,15 @@ fn a_cluster_that_is_restored_from_a_bucket_takes_over_all_saved_secrets() {
     let saved = store.secrets.clone();
     assert_eq!(store.reconcile().1.failure.unwrap().reason, VOLUMES_NOT_RESTORED);
 
-    let bucket = json!({"url": "s3://records", "restoreFrom": {"url": "s3://records"}});
-    store.cluster.spec.tiered_storage = serde_json::from_value(bucket).unwrap();
+    store.cluster.spec.bucket = serde_json::from_value(json!({"url": "s3://records"})).unwrap();
+    store.cluster.spec.backup = serde_json::from_value(json!({})).unwrap();
+    assert_eq!(store.reconcile().1.failure.unwrap().reason, VOLUMES_NOT_RESTORED, "the volumes may still come");
+    store.cluster.spec.backup = serde_json::from_value(json!({"restore": "Automatic"})).unwrap();
     // The operator is interrupted after each write.
     for _ in 0..saved.len() {
         assert_eq!(store.reconcile_partly(1).1.failure, None);
     }
-    store.cluster.spec.tiered_storage = None;
+    (store.cluster.spec.bucket, store.cluster.spec.backup) = (None, None);
     let (written, state) = store.reconcile();
     assert!(written.is_empty() && state.failure.is_none(), "{written:?}, {state:?}");
     assert_ne!(store.valid().cluster_id, former_id);

@@ -49,7 +49,7 @@ pub(super) fn check_waiting(now: &Snapshot, is_deferred: bool) -> Result<()> {
 
 fn check_bucket(now: &Snapshot) -> Result<()> {
     let cluster = &now.resources.cluster;
-    let is_wanted = cluster["spec"]["tieredStorage"].is_object();
+    let is_wanted = cluster["spec"]["bucket"].is_object();
     ensure!(
         state(cluster) != "Ready" || now.broker.has_bucket == is_wanted,
         "the Cluster is ready, but its broker has another store"
@@ -61,7 +61,7 @@ fn check_bucket(now: &Snapshot) -> Result<()> {
         Some(secret) if file(secret, BUCKET_KEY).starts_with(VALID_KEY) => "Available",
         Some(_) => "StoreError",
     };
-    let found = condition(cluster, "TieredStorageReady");
+    let found = condition(cluster, "BucketReady");
     ensure!(text(&found["reason"]) == expected, "expected {expected:?} for the bucket: {found}");
     Ok(())
 }

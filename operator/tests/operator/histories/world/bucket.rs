@@ -54,8 +54,8 @@ impl World {
             ("credentialsSecret", foreign.as_str()),
             ("caSecret", foreign.as_str()),
         ] {
-            let mut patch = json!({"spec": {"tieredStorage": {"url": "s3://records/home"}}});
-            patch["spec"]["tieredStorage"][field] = json!(value);
+            let mut patch = json!({"spec": {"bucket": {"url": "s3://records/home"}}});
+            patch["spec"]["bucket"][field] = json!(value);
             let patched = unless_invalid(clusters.patch(CLUSTER, patch).await)?;
             ensure!(patched.is_none(), "the API server has accepted {field}: {value}");
         }

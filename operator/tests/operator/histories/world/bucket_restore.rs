@@ -55,7 +55,7 @@ impl Original {
     fn source(&self, mistake: Option<RestoreMistake>) -> Value {
         // After an earlier restore, the bucket contains several clusters.
         let id = is_true(&self.cluster, "Restored").then(|| self.cluster_id());
-        let url = &self.cluster["spec"]["tieredStorage"]["url"];
+        let url = &self.cluster["spec"]["bucket"]["url"];
         let mut source = json!({"url": url, "clusterId": id, "snapshot": null, "credentialsSecret": null});
         match mistake {
             None => {}
@@ -128,7 +128,7 @@ impl World {
             self.edit_cluster(edit).await?;
         }
         let config = json!({"remote.log.manager.task.retry.backoff.max.ms": 2000});
-        let patch = json!({"spec": {"tieredStorage": {"allTopics": true}, "config": config}});
+        let patch = json!({"spec": {"backup": {}, "config": config}});
         self.patch_cluster(Namespace::Home, patch).await?;
         if saved == SavedSecrets::Nothing {
             // A User has to be reconciled to get into the new list of known users.
@@ -144,7 +144,7 @@ impl World {
     }
 
     async fn set_source(&mut self, source: Value) -> Result<()> {
-        self.patch_cluster(Namespace::Home, json!({"spec": {"tieredStorage": {"restoreFrom": source}}})).await
+        self.patch_cluster(Namespace::Home, json!({"spec": {"restoreFrom": source}})).await
     }
 
     async fn set_source_without_restart(&mut self, source: Value) -> Result<()> {
@@ -236,7 +236,7 @@ impl World {
             ensure!(created.is_some(), "Secret {} was written again after its loss", name(secret));
         }
         let mut cluster = original.cluster.clone();
-        cluster["spec"]["tieredStorage"]["restoreFrom"] = original.source(restore.mistake);
+        cluster["spec"]["restoreFrom"] = original.source(restore.mistake);
         if restore.saved == SavedSecrets::Nothing {
             self.allow_new_credentials("");
             // The annotations may ask for a step in the replacement of a CA that no longer exists.

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Tests of `spec.tieredStorage`: its schema, and its condition and events with a real API server.
+//! Tests of `spec.bucket`: its schema, and its condition and events with a real API server.
 
 use k8s_openapi::api::batch::v1::CronJob;
 use k8s_openapi::api::core::v1::Secret;
@@ -15,7 +15,7 @@ use serde_json::{Value, json};
 use crate::support::{TestEnvironment, cluster_condition, small_cluster};
 
 pub(crate) async fn a_failing_store_leaves_the_cluster_ready(test: TestEnvironment) {
-    let bucket = "  tieredStorage: {url: 's3://records', credentialsSecret: keys}\n";
+    let bucket = "  bucket: {url: 's3://records', credentialsSecret: keys}\n";
     test.create::<Cluster>(&(small_cluster("c") + bucket)).await;
     test.reconcile("c").await;
     test.kafka.serve(&test.namespace, "c");
@@ -29,8 +29,12 @@ pub(crate) async fn a_failing_store_leaves_the_cluster_ready(test: TestEnvironme
         };
         test.kafka.report_bucket(&test.namespace, "c", report);
         let cluster = test.reconciled("c").await;
-        assert_eq!(cluster_condition(&cluster, "TieredStorageReady"), expected);
-        assert_eq!(cluster_condition(&cluster, "Ready"), "True/Reconciled");
+        assert_eq!(cluster_condition(&cluster, "BucketReady"), expected);
+        let is_stalled = expected == "False/SecretMissing";
+        assert_eq!(
+            cluster_condition(&cluster, "Ready"),
+            if is_stalled { "False/BucketSecretMissing" } else { "True/Reconciled" }
+        );
         cluster.status
     };
 
@@ -46,14 +50,14 @@ pub(crate) async fn a_failing_store_leaves_the_cluster_ready(test: TestEnvironme
     assert!(warning.note.as_ref().unwrap().contains("AccessDenied"), "{warning:?}");
 }
 
-/// The URL cannot be corrected later, so one that the brokers reject would block every rollout.
+/// A broker does not start with a value that it rejects, which would block every rollout.
 #[test]
 fn the_brokers_accept_each_value_that_the_schema_admits() {
     let mut cluster: Value = serde_yaml::from_str(&small_cluster("c")).unwrap();
     let mut is_admitted = |field: &str, value: &str| {
         let mut bucket = json!({"url": "s3://records"});
         bucket[field] = json!(value);
-        cluster["spec"]["tieredStorage"] = bucket.clone();
+        cluster["spec"]["bucket"] = bucket.clone();
         let is_valid = serde_json::from_value::<StoreConfig>(bucket).is_ok_and(|store| store.validate().is_ok());
         let is_admitted = refusals(&cluster).is_empty();
         assert!(is_valid || !is_admitted, "{field}: {value:?}");

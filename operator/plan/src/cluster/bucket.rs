@@ -1,21 +1,32 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Derives the condition `TieredStorageReady` from what the brokers report about their bucket. Does no I/O.
+//! Decides which bucket the brokers get, and derives `status.bucket` and the condition `BucketReady` from what they report about it.
+//! Does no I/O.
 //!
-//! The condition affects neither `Ready` nor a rollout: producers work without the store, and a restart may be what repairs the
-//! access to it.
+//! The condition never holds up a rollout: producers work without the store, and a restart may be what repairs the access to it.
 
 use std::collections::BTreeMap;
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use odradek_crds::names::{ADOPT_BUCKET_ANNOTATION, RESUME_BUCKET_ANNOTATION};
 
+use kube_core::ResourceExt;
+use odradek_crds::bucket::BucketStatus;
+use odradek_crds::storage::StorageType;
+use odradek_crds::{Cluster, names};
+
+use super::ObservedCluster;
+use super::brokers::has_never_started;
 use super::findings::without_durations;
+use super::resolved::Broker;
 use crate::conditions::{ConditionStatus, NewCondition, new_condition};
-use crate::kafka::TieredStorageReport;
+use crate::failure::ValidationError;
+use crate::kafka::{ClusterView, TieredStorageReport};
 
 /// Type of the condition.
-pub const CONDITION: &str = "TieredStorageReady";
+pub const CONDITION: &str = "BucketReady";
 
+const CONFLICT: &str = "Conflict";
+const SECRET_MISSING: &str = "SecretMissing";
 const PROBING: &str = "Probing";
 const STORE_ERROR: &str = "StoreError";
 /// Maximum number of characters that a message quotes of one text. A message has at most three quotes, so that it fits into
@@ -24,11 +35,80 @@ const MAX_QUOTE_LENGTH: usize = 500;
 /// Maximum number of brokers of which a message quotes a problem.
 const MAX_PROBLEMS: usize = 2;
 
+/// The URL that the brokers have had so far, if the spec has another one or none. Claims record it, since they outlive the status.
+pub fn former_url<'a>(cluster: &'a Cluster, observed: &'a ObservedCluster) -> Option<&'a str> {
+    let wanted = cluster.spec.bucket.as_ref().map(|spec| spec.url.trim_end_matches('/'));
+    let is_active = |claim: &&BTreeMap<String, String>| {
+        claim.get(names::BROKER_STATE_ANNOTATION).is_none_or(|state| state != "retired")
+    };
+    let claims = observed.volume_claims.values().map(ResourceExt::annotations).filter(is_active);
+    let recorded = cluster.status.as_ref().and_then(|status| status.bucket.as_ref());
+    let recorded = recorded.filter(|_| cluster.spec.storage.type_ == StorageType::Ephemeral).map(|bucket| &bucket.url);
+    let mut urls = claims.filter_map(|claim| claim.get(names::BUCKET_ANNOTATION)).chain(recorded).map(String::as_str);
+    urls.find(|url| Some(url.trim_end_matches('/')) != wanted)
+}
+
+/// Whether the answering broker knows of nothing in the bucket.
+pub fn is_unused(view: &ClusterView) -> bool {
+    view.tiered_storage.as_ref().is_none_or(|bucket| bucket.is_unused)
+}
+
+/// Gives the brokers the bucket of the spec, unless they may have stored something in another one. They could then not read their
+/// older records, and would spread each partition over two buckets. The API server prevents such a change only as far as the
+/// status knows of the use. Returns the URL that applies.
+pub(super) fn assign(
+    cluster: &Cluster,
+    observed: &ObservedCluster,
+    brokers: &mut [Broker],
+    errors: &mut Vec<ValidationError>,
+) -> Option<String> {
+    let wanted = cluster.spec.bucket.as_ref().map(|spec| spec.url.clone());
+    let is_new = brokers.iter().all(|broker| has_never_started(cluster, observed, broker.id));
+    let Some(url) = former_url(cluster, observed).filter(|_| !is_new && !observed.is_bucket_unused) else {
+        for broker in brokers {
+            broker.bucket = wanted.as_ref().map(|url| url.trim_end_matches('/').to_owned());
+        }
+        return wanted;
+    };
+    let message = format!(
+        "spec.bucket.url: the brokers may have stored records in {url}; set the field to that URL; a URL can change only while \
+         running brokers confirm that they have stored nothing, or if you copy all objects to the new one, and remove the \
+         annotation {} from each claim before you create the Cluster again",
+        names::BUCKET_ANNOTATION
+    );
+    errors.push(ValidationError { reason: "BucketChanged", message });
+    for broker in brokers {
+        broker.image = None;
+    }
+    Some(url.to_owned())
+}
+
+/// The value of `status.bucket` for the URL that applies. A use is never forgotten.
+pub(super) fn status(url: &str, previous: Option<&BucketStatus>, view: Option<&ClusterView>) -> BucketStatus {
+    let previous = previous.filter(|previous| previous.url.trim_end_matches('/') == url.trim_end_matches('/'));
+    let used = previous.is_some_and(|previous| previous.used) || view.is_some_and(|view| !is_unused(view));
+    BucketStatus { url: previous.map_or(url, |previous| &previous.url).to_owned(), used }
+}
+
+/// The reason and the message of `Stalled`, if this state of the bucket needs a person. An error of the store may end by itself,
+/// so it counts only once the backup has fallen behind.
+pub(super) fn stall(ready: &NewCondition, backed_up: Option<&NewCondition>) -> Option<(&'static str, String)> {
+    let reason = match ready.reason.as_str() {
+        CONFLICT => "BucketConflict",
+        SECRET_MISSING => "BucketSecretMissing",
+        STORE_ERROR if backed_up.is_some_and(|condition| condition.status == ConditionStatus::False) => "BackupFailing",
+        _ => return None,
+    };
+    Some((reason, ready.message.clone()))
+}
+
 /// What the operator has found out about the bucket of a Cluster.
 #[derive(Clone, Debug, Default)]
 pub struct ObservedBucket {
     /// A Secret that the spec names, and that does not exist.
     pub missing_secret: Option<String>,
+    /// Whether the spec asks for a backup.
+    pub has_backup: bool,
     /// The report of each broker of the Cluster; `None` if the broker has not responded.
     pub reports: BTreeMap<i32, Option<TieredStorageReport>>,
 }
@@ -38,10 +118,10 @@ impl ObservedBucket {
     pub fn condition(&self, url: &str, previous: Option<&Condition>) -> NewCondition {
         if let Some(name) = &self.missing_secret {
             let message = format!(
-                "spec.tieredStorage: Secret {name} does not exist; create it in the Cluster's namespace, and the brokers \
+                "spec.bucket: Secret {name} does not exist; create it in the Cluster's namespace, and the brokers \
                  will read it without a restart"
             );
-            return new_condition(CONDITION, false, "SecretMissing", message);
+            return new_condition(CONDITION, false, SECRET_MISSING, message);
         }
         let quoting_store = |reason: &str, message: String| {
             let same = previous.filter(|before| stable_words(&before.message).eq(stable_words(&message)));
@@ -51,7 +131,7 @@ impl ObservedBucket {
             return quoting_store(STORE_ERROR, message);
         }
         if let Some(message) = self.conflict() {
-            return new_condition(CONDITION, false, "Stalled", message);
+            return new_condition(CONDITION, false, CONFLICT, message);
         }
         if self.responses().any(|(_, report)| report.problem_count > 0) {
             let message = format!(
@@ -74,7 +154,7 @@ impl ObservedBucket {
         let mut failing = self.responses().filter(|(_, report)| !report.store_error.is_empty());
         let (id, first) = failing.next()?;
         Some(format!(
-            "the store fails for {} of {} brokers; broker {id} reports: {}; check spec.tieredStorage, the credentials, and \
+            "the store fails for {} of {} brokers; broker {id} reports: {}; check spec.bucket, the credentials, and \
              the network between the brokers and the store",
             failing.count() + 1,
             self.reports.len(),
@@ -85,13 +165,22 @@ impl ObservedBucket {
     fn conflict(&self) -> Option<String> {
         let (_, report) = self.responses().find(|(_, report)| report.conflict_id != 0)?;
         // The id is in quotes, since the value of an annotation must be a string.
+        let [resume, adopt] = [RESUME_BUCKET_ANNOTATION, ADOPT_BUCKET_ANNOTATION]
+            .map(|name| format!("`{name}: \"{}\"`", report.conflict_id));
+        let (restore, further_loss) = if self.has_backup {
+            (
+                "restore the backup into a new Cluster, with spec.restoreFrom.clusterId set to status.clusterId; as a last resort, ",
+                ", and the newer backup of all topics that are not tiered",
+            )
+        } else {
+            ("", "")
+        };
         Some(format!(
-            "uploads and deletions have stopped: {}; make sure that no other copy of this cluster uses the bucket, and then \
-             add the annotation `{ADOPT_BUCKET_ANNOTATION}: \"{}\"`; the cluster then adopts the records in the bucket, and \
-             gives up any other records that it has written at the same offsets; if this cluster is the original and has \
-             lost nothing, use the annotation {RESUME_BUCKET_ANNOTATION} instead{}",
+            "uploads and deletions have stopped: {}; if a copy of this cluster has used the bucket, stop that copy permanently, \
+             and add the annotation {resume}; if this cluster has lost its volumes or runs on older ones, {restore}add the \
+             annotation {adopt}, which takes the tiered records from the bucket, and gives up the records that this cluster \
+             has written at the same offsets{further_loss}{}",
             quote(&report.conflict_reason),
-            report.conflict_id,
             self.problems()
         ))
     }
@@ -104,7 +193,7 @@ impl ObservedBucket {
         }
         self.reports.iter().find_map(|(id, report)| match report {
             None => (!was_available).then(|| format!("broker {id} to respond")),
-            Some(report) if !report.is_configured => Some(format!("broker {id} to restart with spec.tieredStorage")),
+            Some(report) if !report.is_configured => Some(format!("broker {id} to restart with spec.bucket")),
             Some(report) => (!report.is_probed).then(|| format!("the store to respond to broker {id}")),
         })
     }
@@ -122,9 +211,9 @@ impl ObservedBucket {
     }
 }
 
-/// Whether the condition can change with the next probe of any broker, which no watch reports.
+/// Whether the condition can change with the next probe or adoption of any broker, which no watch reports.
 pub fn awaits_probe(condition: &NewCondition) -> bool {
-    [PROBING, STORE_ERROR].contains(&condition.reason.as_str())
+    [PROBING, STORE_ERROR, CONFLICT].contains(&condition.reason.as_str())
 }
 
 /// Shortens a text that may come from the store's server, and removes the characters that would control a terminal.
@@ -216,13 +305,22 @@ mod tests {
     }
 
     #[test]
+    fn with_a_backup_an_adoption_is_the_last_resort_and_names_its_loss() {
+        let reports = [(0, Some(TieredStorageReport { conflict_id: 42, ..probed("") }))].into();
+        let found = ObservedBucket { has_backup: true, reports, ..ObservedBucket::default() }.condition("s3://a", None);
+        let steps = ["resume-bucket", "restore the backup", "last resort", "adopt-bucket", "the newer backup"];
+        assert!(steps.map(|step| found.message.find(step).unwrap()).is_sorted(), "{found:?}");
+        assert_eq!(stall(&found, None).unwrap().0, "BucketConflict");
+    }
+
+    #[test]
     fn problems_are_named_and_a_conflict_gives_the_setting_that_ends_it() {
         let troubled =
             TieredStorageReport { problem_count: 3, problems: vec!["An object is missing.".into()], ..probed("") };
         let conflict =
             TieredStorageReport { conflict_id: 42, conflict_reason: "x".repeat(5000).into(), ..troubled.clone() };
         let [troubled, conflict] = [troubled, conflict].map(|report| next(None, Some(report)));
-        assert_eq!((&*troubled.reason, &*conflict.reason), ("Degraded", "Stalled"));
+        assert_eq!((&*troubled.reason, &*conflict.reason), ("Degraded", "Conflict"));
         assert!(conflict.message.contains("`odradek.dev/adopt-bucket: \"42\"`"), "{conflict:?}");
         for Condition { message, .. } in [troubled, conflict] {
             assert!(message.contains("broker 1 reports: An object is missing; there are 3 problems"), "{message}");

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Collects the facts for the condition `TieredStorageReady`, which `odradek_plan::cluster::tiered_storage` derives.
+//! Collects the facts for the condition `BucketReady`, which `odradek_plan::cluster::tiered_storage` derives.
 //!
 //! The operator never connects to the store, and reads only the metadata of its Secrets. So the author of a Cluster cannot use
 //! the operator's network or identity, and the credentials cannot get into its log.
@@ -8,8 +8,8 @@ use std::collections::BTreeMap;
 
 use k8s_openapi::api::core::v1::Secret;
 use kube::api::Api;
-use odradek_crds::tiered_storage::TieredStorage;
-use odradek_plan::cluster::tiered_storage::{CONDITION, ObservedBucket};
+use odradek_crds::bucket::Bucket;
+use odradek_plan::cluster::bucket::{CONDITION, ObservedBucket};
 use odradek_plan::conditions::{self, NewCondition};
 use odradek_plan::kafka::BrokerFindings;
 use tracing::warn;
@@ -20,18 +20,19 @@ use crate::calls::with_timeout;
 impl Writer<'_> {
     /// The condition of the bucket; `None` if the Cluster has none.
     pub(super) async fn bucket_condition(&self, findings: &BTreeMap<i32, BrokerFindings>) -> Option<NewCondition> {
-        let spec = self.valid.tiered_storage.as_ref()?;
+        let spec = self.valid.bucket.as_ref()?;
         let missing_secret = self.missing_bucket_secret(spec).await;
         let ids = self.valid.brokers.iter().map(|broker| broker.id);
         let observed = ObservedBucket {
             missing_secret,
+            has_backup: self.valid.backup.is_some(),
             reports: ids.map(|id| (id, findings.get(&id).map(|found| found.bucket.clone()))).collect(),
         };
         let previous = self.cluster.status.as_ref().and_then(|status| conditions::find(&status.conditions, CONDITION));
         Some(observed.condition(&spec.url, previous))
     }
 
-    async fn missing_bucket_secret(&self, spec: &TieredStorage) -> Option<String> {
+    async fn missing_bucket_secret(&self, spec: &Bucket) -> Option<String> {
         let secrets: Api<Secret> = Api::namespaced(self.context.client.clone(), &self.valid.namespace);
         let source_secret =
             self.valid.restore.source.as_ref().and_then(|source| source.from.credentials_secret.as_ref());

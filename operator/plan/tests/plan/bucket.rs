@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The objects of a Cluster with `spec.tieredStorage`.
+//! The objects of a Cluster with `spec.bucket`.
 
 use odradek_assembly::config::{Config, TieredStorage};
 use odradek_crds::names::{BUCKET_ANNOTATION, CLUSTER_ID_ANNOTATION, CLUSTER_LABEL};
@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 
 use crate::planned::{cluster, created, validated};
 
-const BUCKET: &str = "{tieredStorage: {url: 's3://records/kafka'}}";
+const BUCKET: &str = "{bucket: {url: 's3://records/kafka'}}";
 
 /// The store in the first broker's configuration file, as the broker reads it.
 fn store(observed: &ObservedCluster) -> Value {
@@ -24,7 +24,7 @@ fn the_broker_finds_its_credentials_and_its_ca_in_optional_mounts() {
     assert_eq!(store(&created(&cluster(BUCKET))), json!({"url": "s3://records/kafka"}));
 
     let observed = created(&cluster(
-        "{tieredStorage: {url: 's3://records', endpoint: 'https://minio:9000', region: eu, credentialsSecret: keys,
+        "{bucket: {url: 's3://records', endpoint: 'https://minio:9000', region: eu, credentialsSecret: keys,
                           caSecret: company, proxy: 'http://proxy:3128'}}",
     ));
     let pod = observed.stateful_sets[&0].spec.clone().unwrap().template.spec.unwrap();
@@ -65,7 +65,7 @@ fn another_role_restarts_only_brokers_that_use_workload_identity() {
     ] {
         let [before, after] = ["a", "b"].map(|role| {
             let template = json!({"serviceAccount": {"metadata": {"annotations": {"role": role}}}});
-            created(&cluster(&json!({"tieredStorage": bucket, "template": template}).to_string())).stateful_sets
+            created(&cluster(&json!({"bucket": bucket, "template": template}).to_string())).stateful_sets
         });
         assert_eq!(before != after, restarts, "{bucket}");
     }
@@ -77,10 +77,16 @@ fn a_new_cluster_on_the_same_volumes_needs_the_same_bucket() {
     let mut observed = created(&cluster(BUCKET));
     assert_eq!(validated(&cluster(&BUCKET.replace("kafka", "kafka/")), &observed).errors, []);
     let other = BUCKET.replace("kafka", "other");
+    assert_eq!(validated(&cluster(&other), &observed).errors, [], "no broker has ever started");
+    for claim in observed.volume_claims.values_mut() {
+        claim.spec.get_or_insert_default().volume_name = Some("volume".into());
+    }
+    let unused = validated(&cluster(&other), &ObservedCluster { is_bucket_unused: true, ..observed.clone() });
+    assert_eq!((unused.errors, unused.brokers[0].bucket.as_deref()), (vec![], Some("s3://records/other")));
     for spec in ["{}", other.as_str()] {
         let valid = validated(&cluster(spec), &observed);
         assert_eq!((valid.errors[0].reason, valid.may_create), ("BucketChanged", false));
-        assert!(valid.errors[0].message.contains("data-c-0 are in s3://records/kafka;"), "{:?}", valid.errors);
+        assert!(valid.errors[0].message.contains("records in s3://records/kafka;"), "{:?}", valid.errors);
         let objects = build::broker(&valid, &valid.brokers[0]);
         assert_eq!(objects.workload, None);
         assert_eq!(
@@ -97,5 +103,5 @@ fn a_new_cluster_on_the_same_volumes_needs_the_same_bucket() {
 #[test]
 fn a_setting_cannot_switch_tiered_storage_on() {
     let valid = validated(&cluster("{config: {remote.log.storage.system.enable: true}}"), &ObservedCluster::default());
-    assert!(valid.errors[0].message.contains("set by spec.tieredStorage"), "{:?}", valid.errors);
+    assert!(valid.errors[0].message.contains("set by spec.bucket"), "{:?}", valid.errors);
 }
