@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 //! A namespace is deleted with all its volumes while applications work. The bucket, the Secrets that docs/guides/recovery.md
-//! saves, and the files from Git bring it back. The applications continue with their old credentials.
+//! saves, and the files from Git bring it back. The applications continue with their old credentials. Then the namespace is
+//! lost again, and the same files have to bring back the newer backup.
 
 mod applications;
 mod losses;
@@ -70,19 +71,7 @@ pub(crate) async fn applications_continue_after_a_disaster(cluster: &Cluster) ->
     before.kill();
     let old_objects = objects_of(&store, old_id)?;
 
-    let begun = Instant::now();
-    cluster.apply(&product::namespace_manifest(NAMESPACE)).await?;
-    guide.run(RESTORE, 0).await?;
-    deploy(cluster, &resources.replace("# restoreFrom:", "restoreFrom:"), &PRICES).await?;
-    // If the restore is blocked, the second wait ends much earlier than the guide's command, and says why.
-    tokio::try_join!(
-        guide.run(RESTORE, 1),
-        product::wait_for_condition(cluster, NAMESPACE, KIND, NAME, "Restored", "True")
-    )?;
-    println!("  the Cluster is restored after {:.1} s", begun.elapsed().as_secs_f64());
-    let restored_at = Timestamp::now();
-    let restored = wait_for_resources(cluster).await?;
-    println!("  all resources are ready again after {:.1} s", begun.elapsed().as_secs_f64());
+    let restored = apply_again(cluster, &guide, &resources).await?;
     let point = recovery_point(&restored, old_id, reported_point)?;
     let mut acknowledged = before.acknowledgements()?;
     let restored_logs = Logs::read(&accounts).await?;
@@ -94,7 +83,6 @@ pub(crate) async fn applications_continue_after_a_disaster(cluster: &Cluster) ->
     let lost = acknowledged.iter().filter(|written| !restored_logs.contains(written)).count();
     let logs = after.work(&accounts, lost + RECORDS_PER_STEP, Some(&before)).await?;
     wait_for_prices(&accounts, &PRICES).await?;
-    wait_for_backup(cluster, restored_at).await?;
     after.check_running()?;
     after.kill();
 
@@ -108,7 +96,34 @@ pub(crate) async fn applications_continue_after_a_disaster(cluster: &Cluster) ->
     acknowledged.extend(new);
     losses::check_schema_ids(&acknowledged)?;
     ensure!(objects_of(&store, old_id)? == old_objects, "the objects of the lost cluster {old_id} have changed");
-    Ok(())
+
+    // Nothing writes any more, so the second restore has to bring back exactly these records.
+    let second_point = wait_for_backup(cluster, Timestamp::now() + COMMIT_TIME).await?;
+    let second_logs = Logs::read(&accounts).await?;
+    delete_namespace(cluster).await?;
+    let third = apply_again(cluster, &guide, &resources).await?;
+    recovery_point(&third, restored["status"]["clusterId"].as_str().context("the Cluster has no id")?, second_point)?;
+    let newest = Logs::read(&accounts).await?;
+    ensure!(newest.0 == second_logs.0, "the second restore has not brought back the newest records");
+    println!("  the second restore has brought back all {} orders", newest.0["orders"].len());
+    wait_for_prices(&accounts, &PRICES).await
+}
+
+/// Creates the namespace with the saved Secrets and the unchanged files, and returns the Cluster once all resources are ready.
+async fn apply_again(cluster: &Cluster, guide: &DocumentedCommands, resources: &str) -> Result<Value> {
+    let begun = Instant::now();
+    cluster.apply(&product::namespace_manifest(NAMESPACE)).await?;
+    guide.run(RESTORE, 0).await?;
+    deploy(cluster, resources, &PRICES).await?;
+    // If the restore is blocked, the second wait ends much earlier than the guide's command, and says why.
+    tokio::try_join!(
+        guide.run(RESTORE, 1),
+        product::wait_for_condition(cluster, NAMESPACE, KIND, NAME, "Restored", "True")
+    )?;
+    println!("  the Cluster is restored after {:.1} s", begun.elapsed().as_secs_f64());
+    let restored = wait_for_resources(cluster).await?;
+    println!("  all resources are ready again after {:.1} s", begun.elapsed().as_secs_f64());
+    Ok(restored)
 }
 
 async fn fill_in_resources(store: &StoreServer, repository: &Repository) -> Result<String> {

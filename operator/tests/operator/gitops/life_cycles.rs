@@ -53,9 +53,9 @@ fn table(yaml: &str) -> Table {
 
 #[tokio::test]
 #[ignore = "needs the libraries of Argo CD and Flux; make check-gitops runs it"]
-async fn argo_cd_and_kstatus_report_the_expected_results_in_ten_life_cycles() {
+async fn argo_cd_and_kstatus_report_the_expected_results_in_eleven_life_cycles() {
     let table = table(include_str!("life_cycles.yaml"));
-    assert_eq!(table.cycles.len(), 10);
+    assert_eq!(table.cycles.len(), 11);
     scripts::check_health_testdata(&judge(&table).await);
 }
 

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-# What Argo CD and Flux have to report in each step of ten life cycles, and why.
+# What Argo CD and Flux have to report in each step of eleven life cycles, and why.
 #
 # `expect` has, for each kind: the health in Argo CD, the result of kstatus, and a part of a condition that marks the end of
 # the step. A kind without an entry keeps its results in all versions that it has during the step.
@@ -179,6 +179,10 @@ cycles:
       Cluster: [Progressing, InProgress, Ready=False/PartitionsOffline]
     reason: Not healthy, although all pods are ready. No commit has caused it, so it must not fail a sync.
     testdata: {Cluster: cluster_outage}
+  - step: the partition has a leader again
+    do: [endFault]
+    expect: {Cluster: *ready}
+    reason: The Cluster recovers without a sync.
   - step: all brokers are down
     do: [fault: PodsDoNotStart, deletePods: [0, 1, 2]]
     expect:
@@ -314,3 +318,28 @@ cycles:
     do: [change: {Cluster: {replicas: 3}}]
     expect: {Cluster: *ready, Topic: *ready, User: *ready}
     reason: The brokers run on the old volumes, and the Topic has taken over its topic.
+
+  blocked-restore:
+  - step: the Cluster is lost
+    do: [delete: [Cluster], waitUntilPodsAreGone]
+    expect: {Cluster: *deleted, Topic: *no-cluster, User: *no-cluster}
+    reason: Without a Cluster, a Topic or User is not healthy.
+  - step: it is applied again, and its brokers find a backup of its name
+    do: [fault: RestoreBlocked, restore: {Cluster: {bucket: {url: "s3://backups"}, backup: {}}}]
+    expect:
+      Cluster: [Degraded, Failed, Stalled=True/RestoreBlocked]
+      Topic: *no-broker
+      User: *no-broker
+    reason: No wait ends this. A person has to choose between the backup and an empty cluster.
+  - step: the spec asks for the restore
+    do: [fault: RestoreRunning, change: {Cluster: {backup: {restore: Automatic}}}]
+    expect: {Cluster: [Progressing, InProgress, Ready=False/Restoring]}
+    reason: A restore may take hours, and applications in later waves must not start before its end.
+  - step: the restore ends
+    do: [endFault]
+    expect: {Cluster: *ready, Topic: *ready, User: *ready}
+    reason: The field that has asked for the restore can stay in Git.
+  - step: an earlier moment is requested from the running Cluster
+    do: [change: {Cluster: {restoreFrom: {at: "2026-08-01T12:00:00Z"}}}]
+    expect: {Cluster: [Degraded, Failed, Stalled=True/RestoreIgnored]}
+    reason: The commit has had no effect, so it must not look like a success.
