@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use odradek_crds::cluster::{AutomaticRebalance, OnLoad, Rebalance};
 
-pub use self::status::{RULES, condition_status, needs_attention, rule_name};
+pub use self::status::{NO_SPACE, RULES, condition_status, needs_attention, rule_name};
 use crate::kafka::{ClusterKey, ClusterView, Kafka, KafkaError, LoadReport};
 use crate::placement::{self, BrokerLoad, Layout, Measurement, Policy, ReportProblem, Reports, Step, Verdict};
 

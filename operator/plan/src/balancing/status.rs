@@ -13,6 +13,8 @@ use crate::placement::{MoveReason, Rule, Step, Totals, Verdict};
 
 /// The reason of [`Verdict::Moving`].
 const MOVING: &str = "Moving";
+/// The reason of [`Verdict::NoSpace`].
+pub const NO_SPACE: &str = "NoSpace";
 
 /// All rules of automatic balancing.
 pub const RULES: [Rule; 4] = [Rule::Volume, Rule::Zone, Rule::Leaders, Rule::Replicas];
@@ -39,14 +41,14 @@ pub fn condition_status(reason: &str) -> Option<ConditionStatus> {
     match reason {
         "Complete" => Some(ConditionStatus::True),
         "Waiting" => Some(ConditionStatus::Unknown),
-        MOVING | "Uneven" | "NoSpace" => Some(ConditionStatus::False),
+        MOVING | "Uneven" | NO_SPACE => Some(ConditionStatus::False),
         _ => None,
     }
 }
 
 /// Whether a person should look at a verdict with this reason.
 pub fn needs_attention(reason: &str) -> bool {
-    matches!(reason, "Uneven" | "NoSpace")
+    matches!(reason, "Uneven" | NO_SPACE)
 }
 
 /// The rules and brokers that have not reached their goal. Skips entries that cannot be parsed.

@@ -301,7 +301,7 @@ fn new_conditions(
             new_condition("Reconciling", !is_paused, reconciling, phase.message.clone()),
             new_condition("Stalled", false, "Progressing", ""),
         );
-    } else if let Some(message) = deferred_work(&complete, balanced.as_ref()) {
+    } else if let Some(message) = deferred_work(&complete, &report.scaling) {
         summarize(
             new_condition("Ready", true, maintenance::WAITING, message),
             new_condition("Reconciling", false, maintenance::WAITING, ""),
@@ -337,9 +337,11 @@ fn new_conditions(
 }
 
 /// Describes the rollout and the scaling that wait for a maintenance window; `None` if neither does.
-fn deferred_work(complete: &NewCondition, balanced: Option<&NewCondition>) -> Option<String> {
-    let waiting = std::iter::once(complete).chain(balanced).filter(|phase| phase.reason == maintenance::WAITING);
-    waiting.map(|phase| phase.message.clone()).reduce(|first, second| format!("{first}; {second}"))
+fn deferred_work(complete: &NewCondition, scaling: &ScalingReport) -> Option<String> {
+    let of_rollout = (complete.reason == maintenance::WAITING).then(|| complete.message.clone());
+    let rebalance = scaling.rebalance.as_ref().filter(|_| scaling.waits_for_window());
+    let of_scaling = rebalance.map(|rebalance| rebalance.message.clone().unwrap_or_default());
+    of_rollout.into_iter().chain(of_scaling).reduce(|first, second| format!("{first}; {second}"))
 }
 
 /// The condition `Paused`; `None` if the Cluster is not paused.

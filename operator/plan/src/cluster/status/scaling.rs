@@ -15,14 +15,17 @@ pub(super) fn balanced(report: &ReconcileReport) -> Option<NewCondition> {
     if let Some(failure) = &report.scaling.failure {
         return Some(new_condition("Balanced", false, failure.reason, failure.message.clone()));
     }
-    if [state::COMPLETE, state::PLANNED].contains(&&*rebalance.state) {
-        if let Some(automatic) = &rebalance.automatic
-            && let Some(status) = balancing::condition_status(&automatic.reason)
-            && status != ConditionStatus::True
-        {
-            let message = automatic.message.clone().unwrap_or_default();
-            return Some(new_condition("Balanced", status, automatic.reason.clone(), message));
-        }
+    let is_complete = [state::COMPLETE, state::PLANNED].contains(&&*rebalance.state);
+    // A wait of several days must not hide a volume that fills up, nor end its alert.
+    if let Some(automatic) = &rebalance.automatic
+        && (is_complete || (automatic.reason == balancing::NO_SPACE && report.scaling.waits_for_window()))
+        && let Some(status) = balancing::condition_status(&automatic.reason)
+        && status != ConditionStatus::True
+    {
+        let message = automatic.message.clone().unwrap_or_default();
+        return Some(new_condition("Balanced", status, automatic.reason.clone(), message));
+    }
+    if is_complete {
         return Some(new_condition("Balanced", true, state::COMPLETE, "no replica has to move"));
     }
     let message = rebalance.message.clone().unwrap_or_default();

@@ -135,6 +135,21 @@ fn a_change_that_waits_for_a_window_leaves_the_cluster_ready_but_hides_no_failur
 }
 
 #[test]
+fn scaling_that_waits_for_a_window_hides_no_volume_that_fills_up() {
+    let mut cluster = cluster(1);
+    let mut healthy = report(&cluster, &[ready()]);
+    for (automatic, expected) in [("Waiting", maintenance::WAITING), ("NoSpace", "NoSpace")] {
+        let rebalance = json!({"state": maintenance::WAITING, "automatic": {"reason": automatic}});
+        let mut value = json!(RebalanceStatus::default());
+        k8s_openapi::DeepMerge::merge_from(&mut value, rebalance);
+        healthy.scaling.rebalance = serde_json::from_value(value).unwrap();
+        let status = written(&mut cluster, &mut healthy, 10);
+        assert_eq!(condition(&status, "Balanced"), format!("False/{expected}"));
+        assert_eq!(condition(&status, "Ready"), "True/WaitingForMaintenanceWindow");
+    }
+}
+
+#[test]
 fn an_unknown_version_stalls_only_once_nothing_else_is_left_to_do() {
     let mut cluster = cluster(2);
     let mut healthy = report(&cluster, &[ready(), ready()]);
