@@ -52,7 +52,7 @@ impl WireKafka {
     /// Reads brokers, partitions and reassignments from one broker, whose metadata only advances, and the sizes from
     /// all.
     pub(super) async fn read_layout(&self, cluster: &ClusterKey) -> Result<Layout, KafkaError> {
-        let mut connection = self.connect(cluster).await?;
+        let mut connection = self.connect_for_all_topics(cluster).await?;
         let request = DescribeClusterRequest { include_fenced_brokers: true, ..DescribeClusterRequest::default() };
         let described = self.call_once(&mut connection, cluster, request).await?;
         check_error(described.error_code, described.error_message.as_deref())?;

@@ -31,7 +31,7 @@ use odradek_wire::messages::{
 use odradek_wire::{ErrorCode, Request, Text, requests};
 use parking_lot::{Mutex, MutexGuard};
 
-use self::connect::{LoadedCertificate, NOT_FOUND, request_error};
+use self::connect::{LoadedCertificate, MAX_ALL_TOPICS_SIZE, MAX_RESPONSE_SIZE, NOT_FOUND, request_error};
 use super::{BrokerFindings, ClusterKey, ClusterView, Kafka, KafkaError, KafkaFuture, NewTopic, StopCheck, TopicView};
 use crate::placement::{Layout, Move, Reports, Space};
 use crate::planted::{Planted, PlantedBug};
@@ -125,7 +125,16 @@ impl WireKafka {
 
     /// Connects to any ready broker.
     pub(super) async fn connect(&self, cluster: &ClusterKey) -> Result<Connection, KafkaError> {
-        let connected = self.open(cluster, &self.addresses.bootstrap(cluster)).await;
+        self.connect_with_limit(cluster, MAX_RESPONSE_SIZE).await
+    }
+
+    /// Like [`Self::connect`], for a caller that reads the metadata of all topics.
+    pub(super) async fn connect_for_all_topics(&self, cluster: &ClusterKey) -> Result<Connection, KafkaError> {
+        self.connect_with_limit(cluster, MAX_ALL_TOPICS_SIZE).await
+    }
+
+    async fn connect_with_limit(&self, cluster: &ClusterKey, limit: usize) -> Result<Connection, KafkaError> {
+        let connected = self.open_with_limit(cluster, &self.addresses.bootstrap(cluster), limit).await;
         self.remember(cluster, connected.as_ref().err());
         connected
     }
@@ -344,7 +353,8 @@ impl Kafka for WireKafka {
         Box::pin(async move {
             let request =
                 MetadataRequest { topics: None, allow_auto_topic_creation: false, ..MetadataRequest::default() };
-            let metadata = self.call(cluster, request).await?;
+            let mut connection = self.connect_for_all_topics(cluster).await?;
+            let metadata = self.call_once(&mut connection, cluster, request).await?;
             check_error(metadata.error_code, None)?;
             let counts = metadata.topics.into_iter().filter_map(|topic| {
                 Some((topic.name?.as_str().to_owned(), i32::try_from(topic.partitions.len()).unwrap_or(i32::MAX)))

@@ -14,6 +14,10 @@ use crate::kafka::{ClusterKey, NewTopic};
 use crate::managed::resource::{check_access, check_owner, cluster_key};
 use crate::managed::settings::invalid;
 
+/// Maximum size of the names and values of all settings of a tenant's Topic. The brokers' metadata is limited and shared by all
+/// tenants. All settings together need less than 2 KiB, except for the lists of throttled replicas.
+const MAX_TENANT_CONFIG_BYTES: usize = 4096;
+
 /// A valid Topic.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ValidatedTopic {
@@ -29,7 +33,7 @@ pub struct ValidatedTopic {
 ///
 /// # Errors
 /// Fails if the Cluster does not admit the Topic, another Topic manages the same topic, the name is invalid or
-/// internal, or `spec.config` is invalid.
+/// internal, or `spec.config` is invalid or too large.
 pub fn validate(
     topic: &Topic,
     siblings: &[Arc<Topic>],
@@ -54,6 +58,9 @@ pub fn validate(
         errors.push(invalid(topic, &faults));
         BTreeMap::default()
     });
+    if topic.metadata.namespace.as_ref().is_some_and(|namespace| *namespace != key.namespace) {
+        errors.extend(check_config_size(&config).err().map(|fault| invalid(topic, &[fault])));
+    }
     if !errors.is_empty() {
         return Err(errors);
     }
@@ -62,6 +69,17 @@ pub fn validate(
         new: NewTopic { name, partitions: topic.spec.partitions, replicas: topic.spec.replicas, config },
         has_rival: siblings.iter().any(|other| check_access(other.as_ref(), cluster).is_ok()),
     })
+}
+
+fn check_config_size(config: &BTreeMap<String, String>) -> Result<(), String> {
+    let size: usize = config.iter().map(|(name, value)| name.len() + value.len()).sum();
+    match config.iter().max_by_key(|(_, value)| value.len()) {
+        Some((longest, _)) if size > MAX_TENANT_CONFIG_BYTES => Err(format!(
+            "spec.config[{longest:?}]: all settings together have {size} bytes, but a Topic outside of its Cluster's \
+             namespace may have at most {MAX_TENANT_CONFIG_BYTES}; shorten this one"
+        )),
+        _ => Ok(()),
+    }
 }
 
 #[cfg(test)]
@@ -86,6 +104,21 @@ spec: {{clusterRef: {{name: events, namespace: kafka}}, topicName: a-orders}}"
         let siblings: Vec<_> = siblings.iter().cloned().map(Arc::new).collect();
         let errors = validate(topic, &siblings, &cluster).err().unwrap_or_default();
         errors.iter().map(|error| error.reason).collect()
+    }
+
+    #[test]
+    fn only_the_settings_of_a_tenant_are_limited_in_total() {
+        let with_lists = |namespace, roles: &[&str]| {
+            let mut topic = topic(namespace, "a", "2026-01-01T00:00:00Z");
+            let list = (0..500).map(|partition| format!("{partition}:0")).collect::<Vec<_>>().join(",");
+            let lists =
+                roles.iter().map(|role| (format!("{role}.replication.throttled.replicas"), list.clone().into()));
+            topic.spec.config = lists.collect();
+            reasons(&topic, &[])
+        };
+        assert_eq!(with_lists("team-a", &["leader"]), [""; 0]);
+        assert_eq!(with_lists("team-a", &["leader", "follower"]), ["InvalidConfig"]);
+        assert_eq!(with_lists("kafka", &["leader", "follower"]), [""; 0]);
     }
 
     #[test]

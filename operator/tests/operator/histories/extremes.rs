@@ -157,10 +157,11 @@ impl Extreme {
         self.patch["metadata"].is_object() || self.patch.to_string().contains('@')
     }
 
-    /// Whether one of its settings does not fit into Kafka's protocol.
+    /// Whether one of its settings does not fit into Kafka's protocol, or into a tenant's share of the metadata.
     pub(super) fn has_oversized_setting(&self) -> bool {
         let mut settings = self.patch["spec"]["config"].as_object().into_iter().flatten();
-        settings.any(|(_, value)| text(value).len() > MAX_STRING_BYTES)
+        let max_bytes = if self.kind == Kind::Topic { 4096 } else { MAX_STRING_BYTES };
+        settings.any(|(_, value)| text(value).len() > max_bytes)
     }
 
     /// Creates the resource for the Cluster in the namespace `home`; false if the API server rejects the extreme value.

@@ -21,7 +21,10 @@ pub(super) const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 /// Timeout of a request.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 /// Maximum size of a response. A topic with 100,000 partitions has about 5 MB of metadata.
-const MAX_RESPONSE_SIZE: usize = 8 * 1024 * 1024;
+pub(super) const MAX_RESPONSE_SIZE: usize = 8 * 1024 * 1024;
+/// Maximum size of the metadata of all topics, which no single tenant controls. The brokers accept at most half a million
+/// partitions, and each takes about 50 bytes.
+pub(super) const MAX_ALL_TOPICS_SIZE: usize = 32 * 1024 * 1024;
 /// Maximum size of an answer about the cluster: 200 brokers with 200 bytes each, and 20 partitions with names of up to
 /// 249 bytes.
 const MAX_ANSWER_SIZE: usize = 128 * 1024;
