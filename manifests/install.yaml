@@ -2535,6 +2535,31 @@ spec:
                 type: Ready
             description: The observed state.
             properties:
+              authorization:
+                description: >-
+                  The authorization that the brokers apply. It lags behind spec.authorization
+                  until all brokers have restarted.
+                properties:
+                  enforcedBy:
+                    description: Which brokers check access control lists.
+                    enum:
+                    - AllBrokers
+                    - SomeBrokers
+                    - NoBroker
+                    type: string
+                  superUsers:
+                    description: >-
+                      The super users of the spec, and the former ones that a broker may still have.
+                      No User can have one of these names.
+                    items:
+                      maxLength: 256
+                      type: string
+                    maxItems: 1024
+                    type: array
+                    x-kubernetes-list-type: atomic
+                required:
+                - enforcedBy
+                type: object
               backup:
                 description: The last known state of the backup, if the spec asks for one.
                 properties:

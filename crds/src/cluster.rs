@@ -25,7 +25,7 @@ use crate::maintenance::{Maintenance, MaintenanceStatus};
 use crate::network::NetworkPolicyPeer;
 use crate::rest_proxy::RestProxy;
 use crate::schema;
-use crate::security::{Authorization, CertificateAuthority, ListenerAuthentication};
+use crate::security::{Authorization, AuthorizationStatus, CertificateAuthority, ListenerAuthentication};
 use crate::storage::Storage;
 use crate::template::{HostSpread, Resources, Template};
 
@@ -391,6 +391,10 @@ pub struct ClusterStatus {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 16), extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["name"]))]
     pub listeners: Vec<ListenerStatus>,
+
+    /// The authorization that the brokers apply. It lags behind spec.authorization until all brokers have restarted.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub authorization: Option<AuthorizationStatus>,
 
     /// How clients reach the schema registry. The condition SchemaRegistryReady says whether it runs.
     #[serde(default, skip_serializing_if = "Option::is_none")]

@@ -101,6 +101,31 @@ pub struct Authorization {
     pub super_users: Vec<String>,
 }
 
+/// The authorization that the brokers apply. It lags behind spec.authorization until all brokers have restarted.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub struct AuthorizationStatus {
+    /// Which brokers check access control lists.
+    pub enforced_by: EnforcedBy,
+
+    /// The super users of the spec, and the former ones that a broker may still have. No User can have one of these names.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    // Enough for the lists of 16 different specs during one rollout.
+    #[schemars(length(max = 1024), inner(length(max = 256)), extend("x-kubernetes-list-type" = "atomic"))]
+    pub super_users: Vec<String>,
+}
+
+/// Which brokers check access control lists.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize, JsonSchema)]
+pub enum EnforcedBy {
+    /// All brokers check them.
+    AllBrokers,
+    /// The brokers differ, or one of them is about to restart with another setting.
+    SomeBrokers,
+    /// All clients have full access.
+    NoBroker,
+}
+
 /// How permissions are determined.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "kebab-case")]

@@ -39,6 +39,8 @@ pub enum PlantedBug {
     BalancedDuringRollout,
     /// A changed spec restarts brokers although no maintenance window is open.
     RestartedOutsideWindow,
+    /// Every change waits for a maintenance window, even one of the super users.
+    UrgentChangeDeferred,
     /// A setting that is too long for Kafka's protocol reaches the encoder. The histories also plant `RequestErrorShared` of
     /// `odradek_plan`, so that other resources get its error.
     LongSettingSent,

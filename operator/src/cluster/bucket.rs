@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Collects the facts for the condition `BucketReady`, which `odradek_plan::cluster::tiered_storage` derives.
+//! Collects the facts for the condition `BucketReady`, which `odradek_plan::cluster::bucket` derives.
 //!
 //! The operator never connects to the store, and reads only the metadata of its Secrets. So the author of a Cluster cannot use
 //! the operator's network or identity, and the credentials cannot get into its log.

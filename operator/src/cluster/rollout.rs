@@ -51,10 +51,13 @@ impl Rollout<'_> {
             formed: !is_restoring && !matches!(lease, Ok(LeaseAction::Keep { formed: false })),
             paused: valid.pause == Pause::Rollout,
             controller: self.view.and_then(|view| view.controller).map(|controller| controller.id),
-            can_wait: rollout::brokers_that_can_wait(self.cluster, &valid, &report.observed),
+            can_wait: rollout::brokers_that_can_wait(&valid, &report.observed),
         };
         if self.context.planted.has(PlantedBug::RestartedOutsideWindow) {
             conditions.can_wait.clear();
+        }
+        if self.context.planted.has(PlantedBug::UrgentChangeDeferred) && valid.window.is_closed() {
+            conditions.can_wait = valid.staying();
         }
         let mut plan = rollout::plan(&report.brokers, &conditions);
         if matches!(lease, Ok(LeaseAction::StopBrokers)) {

@@ -199,6 +199,11 @@ async fn manage(
     if let Some(former) = validate::former_name(user) {
         reconcile::revoke(&valid.cluster, former, &*context.kafka).await?;
     }
+    // New credentials would give full access until all brokers check ACLs.
+    let is_withheld = cluster.has_authorization && !validate::is_managed_as(user, &valid.desired.name);
+    if let Some(waiting) = status::waiting_for_authorization(cluster).filter(|_| is_withheld) {
+        return Err(waiting);
+    }
     let desired = &valid.desired;
     let written;
     let (mut awaits_trust, mut pending) = (false, None);
@@ -234,7 +239,7 @@ async fn manage(
         alter(user, valid, None, context).await?;
         (written, secret) = (own_secret::delete(user, context).await.map(|()| None), None);
     }
-    if written.is_err() || awaits_trust || pending.is_some() {
+    if written.is_err() || awaits_trust || pending.is_some() || cluster.awaits_authorization {
         record_name(user, context).await?;
     }
     let unchecked =
@@ -249,7 +254,13 @@ async fn manage(
         let message = format!("not all brokers serve listener {name} yet; see the rollout of the Cluster");
         return Err(UserOutcome::WaitingForCluster { reason: "WaitingForListener", message });
     }
-    let obstacles = obstacles.into_iter().flatten().collect();
+    let obstacles: Vec<_> = obstacles.into_iter().flatten().collect();
+    if obstacles.is_empty()
+        && !validate::is_generated(user)
+        && let Some(waiting) = status::waiting_for_authorization(cluster)
+    {
+        return Err(waiting);
+    }
     let is_limited = cluster.has_authorization && !limits::denials(user, &desired.acls, cluster).is_empty();
     Ok(UserOutcome::Managed { secret, certificate_expires_at, obstacles, is_limited })
 }

@@ -278,7 +278,7 @@ async fn objects(test: &TestEnvironment) -> Vec<Value> {
 
 /// Removes times, uids, versions, addresses, and hashes of what contains them.
 fn remove_differences(value: &mut Value) {
-    const FIELDS: [&str; 19] = [
+    const FIELDS: [&str; 20] = [
         "uid",
         "resourceVersion",
         "generation",
@@ -298,6 +298,7 @@ fn remove_differences(value: &mut Value) {
         "odradek.dev/config",
         "odradek.dev/created-by",
         "odradek.dev/spec",
+        "odradek.dev/urgent-spec",
     ];
     match value {
         Value::Object(fields) => {

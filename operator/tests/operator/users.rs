@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use anyhow::ensure;
 use futures::StreamExt;
 use k8s_openapi::api::apps::v1::StatefulSet;
-use k8s_openapi::api::core::v1::Secret;
+use k8s_openapi::api::core::v1::{Pod, Secret};
 use k8s_openapi::api::events::v1::Event;
 use kube::ResourceExt;
 use kube::api::{DeleteParams, ListParams, Patch, PatchParams};
@@ -54,6 +54,7 @@ async fn users() {
     scenario!(a_pause_completes_an_interrupted_change_of_the_password(&test));
     scenario!(a_restored_secret_loses_the_files_of_another_type(&test));
     scenario!(a_user_waits_until_the_brokers_serve_its_listener(&test));
+    scenario!(users_wait_until_the_brokers_apply_the_authorization(&test));
     scenario!(a_paused_user_trusts_a_new_cluster_ca(&test));
     scenario!(a_new_user_waits_until_the_brokers_trust_a_new_clients_ca(&test));
     scenario!(deletion_revokes_the_access(&test));
@@ -251,6 +252,35 @@ async fn a_user_waits_until_the_brokers_serve_its_listener(test: &TestEnvironmen
         assert_eq!(test.api::<Secret>().get("shop").await.unwrap().data, before.data, "{field}");
         change(json!({"listeners": served, "rollout": null})).await;
         wait(test, "shop", DONE).await;
+    }
+}
+
+async fn users_wait_until_the_brokers_apply_the_authorization(test: &TestEnvironment) {
+    const WAITING: (&str, &str) = ("Ready", "False/WaitingForAuthorization");
+    // Stands for a pod with an earlier spec.
+    let set_super_users = async |value: Option<&str>| {
+        let patch = Patch::Merge(json!({"metadata": {"annotations": {"odradek.dev/super-users": value}}}));
+        test.api::<Pod>().patch("c-0-0", &PatchParams::default(), &patch).await.unwrap();
+        annotate_cluster(test, "reconcile", &format!("{value:?}")).await;
+    };
+    let assert_no_access = async |name: &str| {
+        test.create::<User>(&scram(name, "")).await;
+        wait(test, name, WAITING).await;
+        assert!(in_kafka(test, name).is_none() && test.api::<Secret>().get_opt(name).await.unwrap().is_none());
+    };
+    set_super_users(None).await;
+    wait(test, "shop", WAITING).await;
+    assert_no_access("newcomer").await;
+
+    set_super_users(Some("User:former")).await;
+    wait(test, "shop", DONE).await;
+    wait(test, "newcomer", DONE).await;
+    assert_no_access("former").await;
+
+    set_super_users(Some("")).await;
+    for name in ["newcomer", "former"] {
+        wait(test, name, DONE).await;
+        delete(test, name, name).await;
     }
 }
 

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use kube_core::{Resource, ResourceExt};
 use odradek_crds::Cluster;
 use odradek_crds::access::{AccessLimits, AccessRule, NamespacesFrom};
+use odradek_crds::security::EnforcedBy;
 use odradek_crds::topic::ClusterRef;
 
 use super::client_access::{self, ClientListener, ClientsAuthority};
@@ -33,6 +34,7 @@ const NAME_NOT_ALLOWED: &str = "NameNotAllowed";
 
 /// State of a Cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[expect(clippy::large_enum_variant, reason = "the Cluster nearly always exists")]
 pub enum ClusterState {
     /// The Cluster does not exist.
     NotFound,
@@ -59,6 +61,10 @@ pub struct ReferencedCluster {
     pub is_from_backup: bool,
     /// Whether the spec lets the brokers check access control lists.
     pub has_authorization: bool,
+    /// Whether brokers have yet to restart before all of them do what [`Self::has_authorization`] says.
+    pub awaits_authorization: bool,
+    /// Whether the spec gives the brokers a bucket.
+    pub has_bucket: bool,
     /// Number of brokers.
     pub brokers: i32,
     /// Whether `default.replication.factor` is configured.
@@ -70,6 +76,8 @@ pub struct ReferencedCluster {
     pub pending_listeners: Vec<String>,
     /// Names of the super users, whom no access control list restricts.
     pub super_users: Vec<String>,
+    /// Names that a broker may treat as super users, even if the spec no longer lists them.
+    pub reserved_users: Vec<String>,
     /// The CA that signs the certificates of Users.
     pub clients_authority: ClientsAuthority,
 }
@@ -81,12 +89,16 @@ impl ClusterState {
             return Self::Deleting;
         }
         let status = cluster.status.as_ref();
+        let applied = status.and_then(|status| status.authorization.as_ref());
+        let wanted = if cluster.spec.authorization.is_some() { EnforcedBy::AllBrokers } else { EnforcedBy::NoBroker };
         Self::Exists(ReferencedCluster {
             has_ready_broker: status.and_then(|status| status.ready_replicas) > Some(0),
             is_paused: cluster.spec.paused.unwrap_or_default(),
             has_started: status.is_some_and(|status| status.version.is_some()),
             is_from_backup: restore::is_from_backup(cluster),
             has_authorization: cluster.spec.authorization.is_some(),
+            awaits_authorization: applied.is_some_and(|applied| applied.enforced_by != wanted),
+            has_bucket: cluster.spec.bucket.is_some(),
             // A reduced spec.replicas does not remove brokers immediately.
             brokers: cluster.spec.replicas.max(status.and_then(|status| status.replicas).unwrap_or(0)),
             has_default_replicas: cluster.spec.config.contains_key("default.replication.factor"),
@@ -94,6 +106,7 @@ impl ClusterState {
             listeners: client_access::listeners(cluster),
             pending_listeners: client_access::pending_listeners(cluster),
             super_users: client_access::super_users(cluster),
+            reserved_users: applied.map(|applied| applied.super_users.clone()).unwrap_or_default(),
             clients_authority: client_access::clients_authority(cluster),
         })
     }

@@ -11,11 +11,10 @@
 
 use std::collections::BTreeSet;
 
-use kube_core::ResourceExt;
 use odradek_crds::cluster::{Listener, ListenerStatus};
-use odradek_crds::{Cluster, names};
 
 use super::build::{self, Workload};
+use super::external::is_external;
 use super::pod::{self, PodState};
 use super::pod_layout::file_of;
 use super::resolved::Broker;
@@ -162,28 +161,10 @@ pub fn plan(brokers: &[BrokerState], conditions: &Conditions) -> Plan {
 
 /// The brokers that keep running until a maintenance window opens, provided that they stay ready. Empty while one is open.
 ///
-/// A restart cannot wait if the user has requested it, or if clients cannot use a listener of the broker until then.
-pub fn brokers_that_can_wait(cluster: &Cluster, valid: &ValidatedCluster, observed: &ObservedCluster) -> BTreeSet<i32> {
-    if !valid.window.is_closed() {
-        return BTreeSet::new();
-    }
-    let previous = cluster.status.as_ref().map(|status| status.listeners.as_slice()).unwrap_or_default();
-    // The brokers of a new Cluster start before its load balancers have addresses.
-    let has_first_spec = cluster.metadata.generation == Some(1);
-    let mut urgent = BTreeSet::new();
-    for listener in &valid.listeners {
-        let lacking = brokers_without_listener(listener, valid, observed, previous);
-        // Clients fail while only some brokers speak their protocol.
-        if lacking.len() < observed.pods.len() || has_first_spec {
-            urgent.extend(lacking);
-        }
-    }
-    let can_wait = |broker: &&Broker| {
-        let Some(live) = observed.pods.get(&broker.id) else { return false };
-        let request = valid.restarts.last.as_ref();
-        let is_requested = request.is_some() && live.annotations().get(names::RESTART_ANNOTATION) != request;
-        !is_requested && !urgent.contains(&broker.id) && !build::has_former_address(live, broker)
-    };
+/// A restart can wait only if all changes that the broker lacks are known to be harmless to defer. A request for a restart is
+/// not such a change.
+pub fn brokers_that_can_wait(valid: &ValidatedCluster, observed: &ObservedCluster) -> BTreeSet<i32> {
+    let can_wait = |broker: &&Broker| valid.window.is_closed() && build::can_wait(valid, broker, observed);
     valid.brokers.iter().filter(can_wait).map(|broker| broker.id).collect()
 }
 
@@ -201,7 +182,9 @@ pub(super) fn brokers_without_listener(
         // The rollout writes the ConfigMap before the broker may stop.
         let is_outdated = (has_waited || pod::ports(live).all(|(_, name)| name != listener.name))
             && !build::has_config(live, config_map);
-        is_outdated || !build::serves(config_map, listener, &valid.listeners)
+        // The listener may have been internal when the pod started.
+        let lacks_address = is_external(listener) && !build::has_external_address(live, &listener.name);
+        is_outdated || lacks_address || !build::serves(config_map, listener, &valid.listeners)
     });
     lacking.map(|(id, _)| *id).collect()
 }

@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 //! Derives the status of a Cluster from the results of a reconciliation. Does no I/O.
 
+mod authorization;
 mod brokers;
 mod configuration;
 mod http_service;
@@ -172,6 +173,7 @@ pub fn status(cluster: &Cluster, valid: &ValidatedCluster, report: &ReconcileRep
         controller: view.and_then(|view| view.controller).map(|controller| controller.id),
         feature_level: view.map(|view| view.feature_level).or(previous.feature_level),
         listeners: listeners(valid, report, &previous.listeners),
+        authorization: authorization::status(valid, &report.observed, previous.authorization),
         schema_registry: http_service::status(ServiceKind::SchemaRegistry, valid, report, previous.schema_registry),
         rest_proxy: http_service::status(ServiceKind::RestProxy, valid, report, previous.rest_proxy),
         brokers: broker_list,

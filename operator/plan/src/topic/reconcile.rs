@@ -13,6 +13,9 @@ use crate::managed::outcome::{CREATED, KafkaChange};
 use crate::managed::settings;
 use crate::pause::Observation;
 
+/// Kafka's message for a tiered topic while a broker has no bucket. The error code is that of any invalid setting.
+const NO_BUCKET: &str = "Tiered Storage functionality is disabled";
+
 /// Creates the topic, or brings the existing one in line with the spec. `changes` gets what has changed, also if a
 /// later step fails.
 ///
@@ -34,6 +37,23 @@ pub async fn reconcile(
 /// # Errors
 /// Fails if a request to create or change the topic cannot reach the brokers or is rejected.
 pub async fn reconcile_described(
+    topic: &Topic,
+    valid: &ValidatedTopic,
+    present: Option<TopicView>,
+    cluster: &ReferencedCluster,
+    kafka: &dyn Kafka,
+    changes: &mut Vec<KafkaChange>,
+) -> Result<TopicOutcome, KafkaError> {
+    match create_or_update(topic, valid, present, cluster, kafka, changes).await {
+        Err(KafkaError::Refused { message: Some(text), .. }) if cluster.has_bucket && text.contains(NO_BUCKET) => {
+            let message = "not all brokers have restarted with the bucket yet; see the rollout of the Cluster".into();
+            Ok(TopicOutcome::Retrying { reason: "WaitingForBucket", message })
+        }
+        result => result,
+    }
+}
+
+async fn create_or_update(
     topic: &Topic,
     valid: &ValidatedTopic,
     present: Option<TopicView>,

@@ -5,7 +5,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use k8s_openapi::jiff::Timestamp;
 use odradek_crds::{User, UserStatus};
 
-use crate::cluster::reference::{CLUSTER_NOT_AVAILABLE, CLUSTER_NOT_FOUND};
+use crate::cluster::reference::{CLUSTER_NOT_AVAILABLE, CLUSTER_NOT_FOUND, ReferencedCluster};
 use crate::conditions;
 use crate::failure::ValidationError;
 use crate::kafka::KafkaError;
@@ -14,6 +14,9 @@ use crate::summary::{self, BROKERS_REJECTED, BROKERS_UNREACHABLE, TOO_LARGE};
 
 /// Reason if another User has the same name in the same Cluster.
 pub const USER_CONFLICT: &str = "UserConflict";
+
+/// Reason while brokers have yet to restart with a change of `spec.authorization` that concerns the User.
+pub const WAITING_FOR_AUTHORIZATION: &str = "WaitingForAuthorization";
 
 /// The outcome of a reconciliation.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -70,6 +73,19 @@ impl From<KafkaError> for UserOutcome {
     }
 }
 
+/// The outcome for a User while the brokers begin or stop to check ACLs; `None` if they all match the spec.
+pub fn waiting_for_authorization(cluster: &ReferencedCluster) -> Option<UserOutcome> {
+    let problem = if cluster.has_authorization {
+        "not all brokers check access control lists yet, so clients still have full access"
+    } else {
+        "some brokers still check access control lists, so they may deny this user access"
+    };
+    cluster.awaits_authorization.then(|| UserOutcome::WaitingForCluster {
+        reason: WAITING_FOR_AUTHORIZATION,
+        message: format!("{problem}; see the rollout of the Cluster"),
+    })
+}
+
 /// Whether the brokers matched this generation of the spec when they were last asked.
 pub fn is_reconciled(user: &User) -> bool {
     user.status.as_ref().is_some_and(|status| {
@@ -109,6 +125,9 @@ pub fn status(user: &User, outcome: &UserOutcome, now: &Time) -> UserStatus {
         }
         UserOutcome::Paused(reason, found) => {
             found.conditions(&previous.conditions, previous.username.is_some(), reason)
+        }
+        UserOutcome::Invalid(errors) if errors.len() == 1 && errors[0].reason == WAITING_FOR_AUTHORIZATION => {
+            summary::reconciling(WAITING_FOR_AUTHORIZATION, &errors[0].message)
         }
         UserOutcome::Invalid(errors) | UserOutcome::Revoked(errors) => summary::refused(errors),
         UserOutcome::Rejected { reason, message } => summary::stalled(reason, message),

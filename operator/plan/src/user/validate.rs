@@ -12,7 +12,7 @@ use odradek_security::acl::{Acl, Permission, ResourceType};
 use odradek_security::quota::{QuotaKey, QuotaValue};
 use odradek_security::sasl::ScramMechanism;
 
-use super::status::{self, USER_CONFLICT};
+use super::status::{self, USER_CONFLICT, WAITING_FOR_AUTHORIZATION};
 use super::{acls, limits};
 use crate::cluster::reference::{self, Claim, ClusterState, LIMIT_EXCEEDED, NameKind, ReferencedCluster};
 use crate::failure::ValidationError;
@@ -81,7 +81,8 @@ pub fn validate(
 /// even when it is deleted.
 ///
 /// # Errors
-/// Fails if the Cluster does not admit the User, the name belongs to a super user, or another User manages the name.
+/// Fails if the Cluster does not admit the User, the name belongs to a super user in the spec or on a broker, or another
+/// User manages the name.
 pub fn check_name(user: &User, siblings: &[Arc<User>], cluster: &ClusterState) -> Result<(), ValidationError> {
     let (key, name) = (cluster_key(user), user.username());
     if let ClusterState::Exists(cluster) = cluster {
@@ -91,6 +92,15 @@ pub fn check_name(user: &User, siblings: &[Arc<User>], cluster: &ClusterState) -
                 reason: "SuperUser",
                 message: format!(
                     "{name} is a super user of Cluster {}; choose another name, or remove it from the super users",
+                    key.name
+                ),
+            });
+        }
+        if cluster.reserved_users.contains(&name) {
+            return Err(ValidationError {
+                reason: WAITING_FOR_AUTHORIZATION,
+                message: format!(
+                    "{name} is a super user until all brokers have restarted; see the rollout of Cluster {}",
                     key.name
                 ),
             });

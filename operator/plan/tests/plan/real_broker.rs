@@ -9,14 +9,17 @@ use futures::future::BoxFuture;
 use odradek_assembly::config::Config;
 use odradek_crds::Cluster;
 use odradek_harness::checkout;
+use odradek_plan::cluster::reference::{ClusterState, ReferencedCluster};
 use odradek_plan::cluster::{ObservedCluster, build};
 use odradek_plan::kafka::users::KafkaUsers as _;
 use odradek_plan::kafka::wire::{Addresses, TlsClient, TlsFiles, WireKafka};
 use odradek_plan::kafka::{ClusterKey, Kafka, KafkaError, KafkaGroups as _, NewTopic};
+use odradek_plan::managed::outcome::Outcome;
 use odradek_plan::placement::Move;
+use odradek_plan::topic;
 
 use crate::local_broker::LocalBroker;
-use crate::planned::validated;
+use crate::planned::{validated, yaml};
 
 fn key() -> ClusterKey {
     ClusterKey { namespace: "shop".into(), name: "events".into() }
@@ -98,6 +101,18 @@ async fn a_broker_serves_the_requests_of_the_operator() {
 
     let plain = NewTopic { name: "plain".into(), ..NewTopic::default() };
     assert_eq!(kafka.create_topic(&key(), &plain).await.unwrap().partitions, 6);
+
+    // The broker has no bucket, which a rollout repairs only if the Cluster has one.
+    let topic =
+        yaml("{metadata: {name: t}, spec: {clusterRef: {name: events}, config: {remote.storage.enable: true}}}");
+    let valid = topic::validate::validate(&topic, &[], &ClusterState::NotFound).unwrap();
+    for has_bucket in [false, true] {
+        let cluster = ReferencedCluster { has_bucket, has_started: true, brokers: 1, ..ReferencedCluster::default() };
+        let outcome = topic::reconcile::reconcile(&topic, &valid, &cluster, &kafka, &mut Vec::new()).await;
+        let is_waiting = matches!(outcome, Ok(Outcome::Retrying { reason: "WaitingForBucket", .. }));
+        assert_eq!((is_waiting, outcome.is_ok()), (has_bucket, has_bucket), "{outcome:?}");
+    }
+    assert_eq!(kafka.partition_counts(&key()).await.unwrap()["orders"], 3);
 
     kafka.add_partitions(&key(), "orders", 5).await.unwrap();
     let changes = [("retention.ms".to_owned(), None), ("segment.ms".to_owned(), Some("7000".to_owned()))].into();

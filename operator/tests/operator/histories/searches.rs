@@ -47,7 +47,7 @@ const fn home(edit: ClusterEdit) -> Action {
     Action::EditCluster(Namespace::Home, edit)
 }
 
-pub(super) const SEARCHES: [Search; 17] = [
+pub(super) const SEARCHES: [Search; 18] = [
     // After its next start, the operator no longer sees the tenant's resources.
     search(PlantedBug::ObjectsParsedTogether, "Outdated", |actions| {
         let [earlier @ .., Action::Create(slot, _) | Action::Edit(slot, Edit::Change(_) | Edit::Pause)] = actions
@@ -113,6 +113,10 @@ pub(super) const SEARCHES: [Search; 17] = [
     }),
     search(PlantedBug::RestartedOutsideWindow, "no maintenance window is open", |actions| {
         matches!(actions, [.., Action::DeferChange { .. }])
+    }),
+    search(PlantedBug::UrgentChangeDeferred, "after a change of the super users", |actions| {
+        let [earlier @ .., Action::DeferChange { .. }] = actions else { return false };
+        !earlier.contains(&home(ClusterEdit::Authorization(false)))
     }),
     search(PlantedBug::LongSettingSent, "the Topic of another team", |actions| {
         matches!(actions, [.., Action::Attack(Attack::LongestValues)])

@@ -99,6 +99,11 @@ pub(super) fn of(listener: &Listener) -> (Option<Tls>, Option<Sasl>) {
     (tls, Some(Sasl { mechanisms: [mechanism], oauth_bearer }))
 }
 
+/// The value of `super.users`, which may be empty; `None` if a broker with these settings checks no ACLs.
+pub(super) fn super_users(mut settings: BTreeMap<String, String>) -> Option<String> {
+    settings.contains_key(AUTHORIZER).then(|| settings.remove(SUPER_USERS).unwrap_or_default())
+}
+
 /// Kafka's settings with those of the authorizer. `config` may be that of the current file, which has former ones.
 pub(super) fn with_authorization(
     config: &BTreeMap<String, String>,

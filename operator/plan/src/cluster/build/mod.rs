@@ -11,6 +11,7 @@ mod routes;
 pub(crate) mod scheduling;
 pub(crate) mod services;
 pub(crate) mod stateful_set;
+mod urgency;
 mod volume_claim;
 mod volume_reader;
 
@@ -32,9 +33,10 @@ pub use network_policy::keep_former_ports;
 pub use routes::{outdated_routes, routes};
 pub use services::external_services;
 pub use stateful_set::{VERSION_SOURCE, image_of, restarts_of, restore_of, secret_of, spec_hash, version_of};
-pub(super) use stateful_set::{has_config, has_former_address};
+pub(super) use stateful_set::{has_config, has_external_address, super_users_of_file, super_users_of_pod};
 pub use volume_reader::volume_reader;
 
+use super::ObservedCluster;
 use super::http_service::ServiceKind;
 use super::metadata::{labels, owned_metadata};
 use super::resolved::{Broker, RestoreSource};
@@ -108,6 +110,14 @@ fn workload(valid: &ValidatedCluster, broker: &Broker, restore: Option<&RestoreS
     let config_map = broker_config::config_map(valid, broker, restore);
     let stateful_set = stateful_set::stateful_set(valid, broker, image, additions, &config_map, restore);
     Some(Workload { config_map, stateful_set })
+}
+
+/// Whether a broker has a pod that lacks only changes that can wait for a maintenance window.
+pub(super) fn can_wait(valid: &ValidatedCluster, broker: &Broker, observed: &ObservedCluster) -> bool {
+    // Dropping a finished restore is not urgent.
+    let restores = std::iter::once(valid.restore.source.as_ref()).chain(broker.former_restore.as_ref().map(Some));
+    let mut workloads = restores.filter_map(|restore| workload(valid, broker, restore));
+    workloads.any(|desired| urgency::has_urgent_parts(broker.id, observed, &desired))
 }
 
 /// Selects the pods of all brokers.

@@ -20,9 +20,9 @@ use odradek_crds::bucket::Bucket;
 use odradek_crds::names;
 use odradek_crds::template::PodTemplate;
 
-use super::broker_config::client_listeners;
-use super::listener_security::{AUTHORITY_FILE, CERTIFICATE_FILE, CLIENTS_AUTHORITY_FILE, KEY_FILE};
-use super::{broker_selector, cluster_selector, labels, owned_metadata, scheduling};
+use super::broker_config::{client_listeners, settings_of};
+use super::listener_security::{AUTHORITY_FILE, CERTIFICATE_FILE, CLIENTS_AUTHORITY_FILE, KEY_FILE, super_users};
+use super::{broker_selector, cluster_selector, labels, owned_metadata, scheduling, urgency};
 use crate::cluster::certificates::{OPERATOR_KEYS_FILE, listener_files};
 use crate::cluster::external::{advertises_node, to_text};
 use crate::cluster::pod::CONTAINER;
@@ -42,6 +42,8 @@ const CONFIG_ANNOTATION: &str = "odradek.dev/config";
 /// Prefix of the pod template's annotations with the advertised address of each external listener. The ConfigMap cannot show
 /// what a running broker advertises, since it is written before the restart.
 const ADDRESS_ANNOTATION_PREFIX: &str = "odradek.dev/advertised-";
+/// Annotation of the pod template with the broker's `super.users`, if the broker checks ACLs.
+const SUPER_USERS_ANNOTATION: &str = "odradek.dev/super-users";
 /// Annotation of the pod template with a hash of the ServiceAccount's annotations, if the brokers use workload identity.
 const IDENTITY_ANNOTATION: &str = "odradek.dev/workload-identity";
 /// Annotation of the StatefulSet with a hash of its pod template as the operator built it.
@@ -72,7 +74,7 @@ pub(super) fn stateful_set(
     restore: Option<&RestoreSource>,
 ) -> StatefulSet {
     let selector = broker_selector(valid, broker.id);
-    let mut template = pod_template(valid, broker, image, config_map);
+    let mut template = pod_template(valid, broker, image);
     if let Some(bucket) = &valid.bucket {
         mount_bucket_secrets(template.spec.get_or_insert_default(), bucket, restore);
     }
@@ -80,6 +82,10 @@ pub(super) fn stateful_set(
     if valid.resources.is_none() {
         template.spec.get_or_insert_default().containers[0].resources = Some(default_resources());
     }
+    let hashes = [urgency::annotation(&template, config_map), (CONFIG_ANNOTATION.to_owned(), config_hash(config_map))];
+    let super_users = super_users_of_file(config_map).map(|users| (SUPER_USERS_ANNOTATION.to_owned(), users));
+    let of_pod = template.metadata.get_or_insert_default().annotations.get_or_insert_default();
+    of_pod.extend(hashes.into_iter().chain(super_users));
     let spec_hash = template_hash(&template);
     let mut metadata = owned_metadata(valid, names::broker(&valid.name, broker.id), None);
     metadata.labels.get_or_insert_default().extend(selector.clone());
@@ -181,9 +187,19 @@ pub(in crate::cluster) fn has_config(pod: &Pod, config_map: &ConfigMap) -> bool 
     pod.annotations().get(CONFIG_ANNOTATION) == Some(&config_hash(config_map))
 }
 
-/// Whether the pod advertises an external address that the broker no longer has.
-pub(in crate::cluster) fn has_former_address(pod: &Pod, broker: &Broker) -> bool {
-    address_annotations(broker).any(|(key, address)| pod.annotations().get(&key).is_some_and(|live| *live != address))
+/// The value of `super.users` in a ConfigMap; `None` if its broker checks no ACLs.
+pub(in crate::cluster) fn super_users_of_file(config_map: &ConfigMap) -> Option<String> {
+    super_users(settings_of(config_map)?)
+}
+
+/// The value of `super.users` with which the pod was created; `None` if its broker checks no ACLs.
+pub(in crate::cluster) fn super_users_of_pod(pod: &Pod) -> Option<String> {
+    pod.annotations().get(SUPER_USERS_ANNOTATION).cloned()
+}
+
+/// Whether the pod advertises an address outside of Kubernetes for this listener.
+pub(in crate::cluster) fn has_external_address(pod: &Pod, listener: &str) -> bool {
+    pod.annotations().contains_key(&format!("{ADDRESS_ANNOTATION_PREFIX}{listener}"))
 }
 
 fn address_annotations(broker: &Broker) -> impl Iterator<Item = (String, String)> {
@@ -201,7 +217,7 @@ fn identity_hash(valid: &ValidatedCluster) -> Option<String> {
     (uses_identity && !annotations.is_empty()).then(|| fingerprint::of(&serde_json::json!(annotations)))
 }
 
-fn pod_template(valid: &ValidatedCluster, broker: &Broker, image: &Image, config_map: &ConfigMap) -> PodTemplateSpec {
+fn pod_template(valid: &ValidatedCluster, broker: &Broker, image: &Image) -> PodTemplateSpec {
     let given = valid.template.pod.clone().unwrap_or_default();
     let additions = given.options.metadata.clone().unwrap_or_default();
     let mut all_labels = additions.labels;
@@ -209,7 +225,6 @@ fn pod_template(valid: &ValidatedCluster, broker: &Broker, image: &Image, config
     all_labels.extend(broker_selector(valid, broker.id));
     all_labels.extend(scheduling::host_spread_label(valid));
     let mut annotations = additions.annotations;
-    annotations.insert(CONFIG_ANNOTATION.into(), config_hash(config_map));
     annotations.extend(address_annotations(broker));
     annotations.extend(identity_hash(valid).map(|hash| (IDENTITY_ANNOTATION.to_owned(), hash)));
     annotations.extend(valid.restarts.last.clone().map(|value| (names::RESTART_ANNOTATION.to_owned(), value)));

@@ -49,10 +49,13 @@ fn report(cluster: &Cluster, pods: &[Value]) -> ReconcileReport {
     for (broker, status) in valid.brokers.iter().zip(pods) {
         let mut workload = build::broker(&valid, broker).workload.unwrap();
         workload.stateful_set.status = serde_json::from_value(json!({"replicas": 1, "updateRevision": "new"})).unwrap();
+        let annotations = json!(workload.stateful_set)["spec"]["template"]["metadata"]["annotations"].clone();
         report.observed.stateful_sets.insert(broker.id, workload.stateful_set);
         report.observed.config_maps.insert(broker.id, workload.config_map);
         let pod: Pod = serde_json::from_value(json!({
-            "metadata": {"name": names::pod("c", broker.id), "labels": {"controller-revision-hash": "new"}},
+            "metadata": {
+                "name": names::pod("c", broker.id), "labels": {"controller-revision-hash": "new"}, "annotations": annotations,
+            },
             "status": status,
         }))
         .unwrap();
@@ -71,7 +74,7 @@ fn written(cluster: &mut Cluster, report: &mut ReconcileReport, now: i64) -> Clu
     let workload = |broker: &Broker| build::broker(&valid, broker).workload;
     let state = |broker: &Broker| planner::broker_state(broker, workload(broker).as_ref(), &report.observed);
     report.brokers = valid.brokers.iter().map(state).collect();
-    let can_wait = planner::brokers_that_can_wait(cluster, &valid, &report.observed);
+    let can_wait = planner::brokers_that_can_wait(&valid, &report.observed);
     let plan = planner::plan(&report.brokers, &planner::Conditions { formed: true, can_wait, ..Default::default() });
     (report.current, report.deferred) = (plan.current, plan.deferred);
     let status = status(cluster, &valid, report, &at(now));

@@ -99,6 +99,10 @@ fn true_states(now: &Snapshot, member: &Value) -> Vec<&'static str> {
     }
     let is_held_up = now.namespaces.has(Feature::Listeners) && state(&resources.cluster) != "Ready";
     states.extend((has_password && is_held_up).then_some("WaitingForListener"));
+    if member["kind"] == "User" {
+        states.retain(|state| *state != "Ready" || now.broker.checks_acls);
+        states.extend((state(&resources.cluster) != "Ready").then_some("WaitingForAuthorization"));
+    }
     states
 }
 

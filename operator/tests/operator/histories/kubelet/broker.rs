@@ -38,6 +38,7 @@ pub(super) struct Broker {
 #[derive(Clone)]
 pub(in crate::histories) struct BrokerInfo {
     pub(in crate::histories) pod: Value,
+    pub(in crate::histories) checks_acls: bool,
     /// The address of the listener with passwords, if there is one.
     pub(in crate::histories) for_passwords: Option<String>,
     pub(in crate::histories) for_certificates: String,
@@ -64,6 +65,7 @@ impl Broker {
         let with_passwords = config.listeners.iter().find(|listener| listener.sasl.is_some());
         let info = BrokerInfo {
             pod: sandbox.pod.clone(),
+            checks_acls: config.settings.authorizer().is_some(),
             for_passwords: with_passwords.map(|listener| listener.bind[0].to_string()),
             for_certificates: format!("{}:9094", sandbox.address),
             has_bucket: config.tiered_storage.is_some(),

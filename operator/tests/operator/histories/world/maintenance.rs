@@ -7,19 +7,28 @@ use serde_json::json;
 
 use super::{World, retry};
 use crate::histories::actions::WaitEnd;
-use crate::histories::resources::{Kind, Namespace, POD, UNKNOWN_ZONE, uid};
+use crate::histories::resources::{Kind, Namespace, POD, ROOT, UNKNOWN_ZONE, uid};
 use crate::histories::specs::{maintenance, minutes_from_now};
 
 impl World {
-    /// Closes the window for twelve hours, and changes the memory of the broker.
+    /// Closes the window for twelve hours. Then replaces a super user, which must not wait, and changes the memory of the broker.
     pub(super) async fn defer_change(&mut self, is_zone_known: bool) -> Result<()> {
         self.settle().await?;
-        let pod = self.namespaces.home(Kind::Pod).get(POD).await?.context("no pod")?;
         let opens = minutes_from_now(12 * 60);
         let mut windows = maintenance(opens);
         if !is_zone_known {
             windows["timeZone"] = json!(UNKNOWN_ZONE);
         }
+        if self.home().resources.cluster["spec"]["authorization"].is_object() {
+            let names = json!(["ANONYMOUS", format!("deputy-{}", self.counter), ROOT]);
+            let patch = json!({"spec": {"maintenance": windows, "authorization": {"superUsers": names}}});
+            self.patch_cluster(Namespace::Home, patch).await?;
+            self.settle().await.context("after a change of the super users")?;
+            let reported = &self.home().resources.cluster["status"]["authorization"];
+            let expected = json!({"enforcedBy": "AllBrokers", "superUsers": names});
+            ensure!(*reported == expected, "the status says that the brokers have {reported} instead of {expected}");
+        }
+        let pod = self.namespaces.home(Kind::Pod).get(POD).await?.context("no pod")?;
         let resources = json!({"requests": {"memory": format!("{}Mi", 300 + self.counter)}});
         self.patch_cluster(Namespace::Home, json!({"spec": {"maintenance": windows, "resources": resources}})).await?;
         self.home().deferred_pod = Some(uid(&pod).to_owned());
