@@ -94,6 +94,8 @@ struct LastMove {
 pub struct LoadMeter {
     id: BrokerId,
     windows: Windows,
+    /// `log.retention.check.interval.ms`, for which a log keeps growing beyond its retention.
+    pub(crate) retention_check_interval_ms: i64,
     pub(crate) active_replicas: Arc<ActiveReplicas>,
     meter: Mutex<Meter>,
     /// Like the maps of the meter, it holds at most one entry for each partition of the cluster.
@@ -103,12 +105,13 @@ pub struct LoadMeter {
 }
 
 impl LoadMeter {
-    pub(crate) fn new(id: BrokerId, time_divisor: i64) -> Self {
+    pub(crate) fn new(id: BrokerId, time_divisor: i64, retention_check_interval_ms: i64) -> Self {
         assert!(time_divisor >= 1, "the settings were validated");
         let windows = Windows { divisor: time_divisor };
         Self {
             id,
             windows,
+            retention_check_interval_ms,
             active_replicas: Arc::default(),
             meter: Mutex::new(Meter::new(windows)),
             moves: Mutex::default(),
@@ -281,7 +284,7 @@ mod tests {
     #[test]
     fn a_heartbeat_carries_only_current_and_complete_totals() {
         let is_full = |used: Option<u64>, uses_tiering, age_ms: i64| {
-            let meter = LoadMeter::new(BrokerId(0), 1);
+            let meter = LoadMeter::new(BrokerId(0), 1, 300_000);
             meter.start(MonotonicTime(0));
             assert_eq!(meter.heartbeat_load(0, uses_tiering, MonotonicTime(0)), None, "nothing is measured yet");
             meter.tick(Vec::new(), &Image::empty(), || used.zip(Some(100)), MonotonicTime(5_000));

@@ -117,7 +117,8 @@ impl ReplicaManager {
         let replication = Arc::new(Replication::new(&parts.settings, parts.fetcher_budget));
         let metadata = Arc::<MetadataCache>::default();
         let disk_threads = Arc::new(DiskThreads::new(&parts.runtime));
-        let load = LoadMeter::new(parts.id, parts.settings.number(BALANCE_TIME_DIVISOR));
+        let check_interval_ms = parts.settings.number("log.retention.check.interval.ms");
+        let load = LoadMeter::new(parts.id, parts.settings.number(BALANCE_TIME_DIVISOR), check_interval_ms);
         Self {
             local: LocalBroker {
                 id: parts.id,

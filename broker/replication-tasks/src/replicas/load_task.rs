@@ -9,7 +9,8 @@ use odradek_wire::messages::PartitionLoadReport;
 use tokio_util::sync::CancellationToken;
 
 use super::Replicas;
-use crate::load::{ReplicaSample, retention};
+use crate::load::ReplicaSample;
+use crate::load::retention::{self, LogGrowth};
 
 impl Replicas {
     /// Runs the ticks of the load meter until `stopping`. The meter must have been started.
@@ -40,8 +41,10 @@ impl Replicas {
             let replica = self.replica(*key)?;
             let status = Some(replica.status()).filter(|status| status.is_leader)?;
             let size_within = |age_ms| replica.size_bytes_since(now_ms.saturating_sub(age_ms));
-            let rate = rates.get(key).copied().unwrap_or(0);
-            let max_size = retention::max_size(&replica.settings(), rate, period_ms, size_within)?;
+            let log =
+                LogGrowth { size_bytes: status.size_bytes, bytes_per_second: rates.get(key).copied().unwrap_or(0) };
+            let interval_ms = self.load.retention_check_interval_ms;
+            let max_size = retention::max_size(&replica.settings(), log, period_ms, interval_ms, size_within)?;
             i64::try_from(max_size.saturating_sub(status.size_bytes)).ok()
         };
         for (key, report) in &mut reports {

@@ -131,9 +131,11 @@ async fn a_leader_reports_the_growth_that_retention_allows() {
     let all = measure(&leader, LoadReport::ALL).await;
     let [sized, hour, week, unlimited] = topics.map(|(name, ..)| topic(&all, name).partitions[0].max_growth_bytes);
     let size = leader.replicas.topic("sized").unwrap().partition(0).unwrap().status().size_bytes as i64;
-    assert_eq!((sized, unlimited), (5_000_000 + 1_048_576 - size, -1));
     // The topics have the same rate. The log that keeps a week loses nothing within the six hours of the forecast.
-    assert_eq!(week, 6 * (hour - 1_048_576 + size));
+    let in_five_minutes = week / 72;
+    // Retention runs every five minutes.
+    let excess = 1_048_576 + in_five_minutes - size;
+    assert_eq!((sized, hour, unlimited), (5_000_000 + excess, week / 6 + excess, -1));
     assert!(week > 0);
     cluster.stop().await;
 }
