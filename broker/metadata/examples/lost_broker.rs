@@ -121,7 +121,7 @@ fn drive(image: Image, settings: ControllerSettings) {
 
 fn proposal(key: TopicIdPartition, leader_epoch: i32, partition_epoch: i32) -> ProposedPartition {
     let isr = vec![ProposedReplica { broker_id: BrokerId(9), broker_epoch: None }];
-    ProposedPartition { key, leader_epoch, partition_epoch, isr, recovering: false }
+    ProposedPartition { key, leader_epoch, partition_epoch, isr, recovering: false, hand_over: None }
 }
 
 fn bytes_of(records: &[Record]) -> usize {

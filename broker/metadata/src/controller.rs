@@ -34,6 +34,7 @@ mod create_topics;
 mod delete_topics;
 mod elect_leaders;
 mod feature_level;
+mod hand_over;
 mod heartbeat;
 mod internal_topics;
 mod kept_topics;
@@ -73,7 +74,7 @@ pub use alter_bucket::{AdoptedPartition, AlterBucket, MAX_FORGOTTEN_TOPICS};
 pub use alter_client_quotas::{AlterClientQuotas, AlterClientQuotasError};
 pub use alter_partition::{
     AlterPartition, AlterPartitionError, AlterPartitionRefusal, AlterPartitionReply, AlteredPartition,
-    ProposedPartition, ProposedReplica,
+    ProposedHandOver, ProposedPartition, ProposedReplica,
 };
 pub use alter_scram_credentials::{AlterScramCredentials, AlterScramCredentialsError, ScramCredentialChange};
 pub use alter_settings::{
@@ -89,6 +90,7 @@ pub use create_topics::{CreateTopicError, CreateTopics, CreatedTopic, NewTopic, 
 pub use delete_topics::{DeleteTopicError, DeleteTopics, DeletedTopic, TopicReference};
 pub use elect_leaders::{ElectLeaders, ElectLeadersError, ElectionKind};
 pub use feature_level::{UpdateFeatureLevel, UpdateFeatureLevelError};
+pub use hand_over::EndHandOvers;
 pub use heartbeat::{Heartbeat, HeartbeatLoad, LeaderlessLog, ReplicaLog, ReplicaLogEnd};
 pub use log_reports::leaderless_logs;
 pub use may_stop::{AffectedPartition, AffectedPartitions, MayStop, StopReason, StopVerdict, may_stop};
@@ -206,6 +208,8 @@ pub enum ControllerCommand {
     ElectLeaderless,
     /// Moves leadership to preferred leaders that are in sync: periodically.
     BalanceLeaders,
+    /// Ends hand-overs without their leaders, which have not responded in time.
+    EndHandOvers(EndHandOvers),
     /// Adapts the replication factor of internal topics to the number of brokers: periodically, after brokers joined or
     /// left, and after a change of settings, which may cordon brokers.
     ResizeInternalTopics {
@@ -280,8 +284,8 @@ pub enum ControllerReply {
     UpdateFeatureLevel(Result<u32, UpdateFeatureLevelError>),
     /// The partitions that the stop would affect; `None` if no such broker is registered.
     MayStop(Option<StopVerdict>),
-    /// Reply to [`ControllerCommand::ElectLeaderless`], [`ControllerCommand::BalanceLeaders`] and
-    /// [`ControllerCommand::ResizeInternalTopics`].
+    /// Reply to [`ControllerCommand::ElectLeaderless`], [`ControllerCommand::BalanceLeaders`],
+    /// [`ControllerCommand::EndHandOvers`] and [`ControllerCommand::ResizeInternalTopics`].
     Progress(CommandProgress),
 }
 
@@ -385,6 +389,9 @@ fn decide_for(
         }
         ControllerCommand::BalanceLeaders => {
             maintenance::balance_leaders(image, settings).map(ControllerReply::Progress)
+        }
+        ControllerCommand::EndHandOvers(command) => {
+            hand_over::end(image, settings, command).map(ControllerReply::Progress)
         }
         ControllerCommand::ResizeInternalTopics { placement_seed } => {
             internal_topics::resize(image, settings, *placement_seed).map(ControllerReply::Progress)

@@ -158,6 +158,15 @@ pub enum Doubt {
     OlderCopy,
 }
 
+/// The controller's request that a leader hands its partition over (replication.md, "Planned changes of leader").
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct HandOver {
+    /// The in-sync followers that may take over, the best one first; never empty.
+    pub successors: Vec<BrokerId>,
+    /// Whether the leader has to hand over even if no successor catches up, for example because its broker is stopping.
+    pub is_required: bool,
+}
+
 /// The state of a partition.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct PartitionImage {
@@ -193,6 +202,8 @@ pub struct PartitionImage {
     pub unclean_epoch: LeaderEpoch,
     /// The leader epoch in which [`Self::leader`] last changed. The epoch can also rise while the leader stays.
     pub leader_since: LeaderEpoch,
+    /// The hand-over that the leader has neither completed nor cancelled yet. Boxed, since few partitions have one.
+    pub hand_over: Option<Box<HandOver>>,
     /// Encoded fields that this version does not know.
     unknown: Bytes,
 }
@@ -534,6 +545,13 @@ impl Image {
         &self,
     ) -> impl Iterator<Item = (TopicIdPartition, &Arc<TopicImage>, &Arc<PartitionImage>)> {
         self.indexes.reassigning().iter().map(|key| self.indexed(*key))
+    }
+
+    /// The partitions whose leader is asked for a hand-over.
+    pub fn partitions_in_hand_over(
+        &self,
+    ) -> impl Iterator<Item = (TopicIdPartition, &Arc<TopicImage>, &Arc<PartitionImage>)> {
+        self.indexes.in_hand_over().iter().map(|key| self.indexed(*key))
     }
 
     /// Dynamic broker settings, as text.

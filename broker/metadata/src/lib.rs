@@ -37,15 +37,15 @@ pub use controller::{
     CommandProgress, ControllerCommand, ControllerEffect, ControllerEvent, ControllerReply, ControllerSettings,
     CorrelationId, CreateAcls, CreatePartitions, CreatePartitionsError, CreateTopicError, CreateTopics, CreatedTopic,
     Decision, DeleteAcls, DeleteTopicError, DeleteTopics, DeletedTopic, DownloadedPartition, ElectLeaders,
-    ElectLeadersError, ElectionKind, Heartbeat, HeartbeatLoad, HeartbeatOutcome, HeartbeatReply, LeaderlessLog,
-    MAX_DOWNLOADED_PARTITIONS, MAX_FORGOTTEN_TOPICS, MAX_METADATA_BYTES, MAX_PARTITIONS_PER_REQUEST,
+    ElectLeadersError, ElectionKind, EndHandOvers, Heartbeat, HeartbeatLoad, HeartbeatOutcome, HeartbeatReply,
+    LeaderlessLog, MAX_DOWNLOADED_PARTITIONS, MAX_FORGOTTEN_TOPICS, MAX_METADATA_BYTES, MAX_PARTITIONS_PER_REQUEST,
     MAX_PENDING_REPLIES, MAX_TIERED_PROPOSALS, MayStop, MonotonicMs, NewPartitions, NewTopic, OngoingReassignment,
-    PRODUCER_ID_BLOCK_SIZE, PartitionHealth, PlacementLoads, PlantedBug, Probe, ProducerIdBlock, ProposedPartition,
-    ProposedReplica, Reassignment, ReassignmentError, RecoveredPartition, RegisterBroker, RegisterBrokerError,
-    ReplicaLog, ReplicaLogEnd, ResourceChanges, RestoreRecords, SESSION_TIMEOUT_MS, ScramCredentialChange,
-    SettingOperation, SettingsResource, StaleHeartbeat, StopReason, StopVerdict, TENANT_OPTION, TieredChange,
-    TieredProposal, TopicReference, TypedCommand, UNCLEAN_RECOVERY_TIMEOUT_MS, UnregisterBroker, UpdateFeatureLevel,
-    UpdateFeatureLevelError, bootstrap, decide, default_min_isr, default_min_isr_for_replicas,
+    PRODUCER_ID_BLOCK_SIZE, PartitionHealth, PlacementLoads, PlantedBug, Probe, ProducerIdBlock, ProposedHandOver,
+    ProposedPartition, ProposedReplica, Reassignment, ReassignmentError, RecoveredPartition, RegisterBroker,
+    RegisterBrokerError, ReplicaLog, ReplicaLogEnd, ResourceChanges, RestoreRecords, SESSION_TIMEOUT_MS,
+    ScramCredentialChange, SettingOperation, SettingsResource, StaleHeartbeat, StopReason, StopVerdict, TENANT_OPTION,
+    TieredChange, TieredProposal, TopicReference, TypedCommand, UNCLEAN_RECOVERY_TIMEOUT_MS, UnregisterBroker,
+    UpdateFeatureLevel, UpdateFeatureLevelError, bootstrap, decide, default_min_isr, default_min_isr_for_replicas,
     default_replication_factor, effective_min_isr, leaderless_logs, may_stop, ongoing_reassignments, typed_reply,
 };
 pub use dead_letter_topic::{
@@ -54,7 +54,7 @@ pub use dead_letter_topic::{
 pub use feature::SUPPORTED_FEATURE_LEVEL;
 pub use image::{
     ApplyError, BrokerCapacity, BrokerImage, BrokerSettingsScope, BucketConflict, BucketImage, ClusterRestore,
-    ConflictReason, ControllerImage, DeletedTieredTopic, Doubt, Endpoint, Image, KeptTopic, LastKnownReplica,
+    ConflictReason, ControllerImage, DeletedTieredTopic, Doubt, Endpoint, HandOver, Image, KeptTopic, LastKnownReplica,
     MAX_RESTORE_MESSAGE_CHARS, MAX_RESTORE_MESSAGES, MAX_SNAPSHOT_NAMES, OriginalTopic, PartitionImage, PastMoment,
     RestoreClient, RestoreOrigin, RestoreStage, ScramUsers, TopicImage, TopicRestore, apply, begin_restore,
 };

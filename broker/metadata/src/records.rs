@@ -136,7 +136,7 @@ kinds! {
     UnregisterBroker(UnregisterBrokerRecord) = 5, fields [1, 2];
     Topic(TopicRecord) = 6, fields [1, 2, 3, 4];
     RemoveTopic(RemoveTopicRecord) = 7, fields [1];
-    Partition(PartitionRecord) = 8, fields [1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16];
+    Partition(PartitionRecord) = 8, fields [1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18];
     TopicSetting(TopicSettingRecord) = 9, fields [1, 2, 3];
     ProducerIds(ProducerIdsRecord) = 10, fields [1, 2, 3];
     BrokerChange(BrokerChangeRecord) = 11, fields [1, 2, 3, 4, 5];

@@ -403,6 +403,10 @@ pub(super) async fn serve<S: Service>(
     permit.wait_for_client();
     let reason = serve_requests(&mut transport, service, limits, connection, permit).await;
     transport.close().await;
+    if reason == CloseReason::Stopping {
+        // A producer that misses an acknowledgement sends the records again, to the next leader.
+        Box::pin(transport.linger()).await;
+    }
     reason
 }
 

@@ -22,6 +22,9 @@ const TLS_END: usize = 31;
 /// 45 s, the default session timeout of groups.
 const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(15);
 
+/// Enough for a few retransmissions of the last responses.
+const LINGER_TIMEOUT: Duration = Duration::from_secs(1);
+
 /// TLS over a socket.
 pub(super) type TlsStream = tokio_rustls::server::TlsStream<ReadAhead>;
 
@@ -102,15 +105,35 @@ impl Transport {
     }
 
     /// Ends the stream, as far as that is possible without waiting.
-    pub(super) async fn close(mut self) {
+    pub(super) async fn close(&mut self) {
         poll_fn(|context| {
-            let _ = match &mut self {
+            let _ = match self {
                 Self::Plain(socket) => Pin::new(socket).poll_shutdown(context),
                 Self::Tls(stream) => Pin::new(stream).poll_shutdown(context),
             };
             Poll::Ready(())
         })
         .await;
+    }
+
+    /// If requests are unread, discards them until the client closes the connection too, for at most [`LINGER_TIMEOUT`]. Dropping the
+    /// socket would reset the connection, and the kernel would then discard the responses that it has not delivered yet.
+    pub(super) async fn linger(&self) {
+        if self.unread_bytes() == 0 {
+            return;
+        }
+        let socket = self.socket();
+        let discard = async {
+            while socket.readable().await.is_ok() {
+                let read = socket.try_read(&mut [0; READ_AHEAD / 2]);
+                if read.map_or_else(|error| error.kind() != io::ErrorKind::WouldBlock, |count| count == 0) {
+                    return;
+                }
+                // A client that keeps sending must not keep the thread.
+                tokio::task::coop::consume_budget().await;
+            }
+        };
+        _ = timeout(LINGER_TIMEOUT, discard).await;
     }
 }
 

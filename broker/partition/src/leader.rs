@@ -2,6 +2,7 @@
 //! State of a leader in one leader epoch: replicas, ISR, and the followers' progress. Must not depend on the log or on
 //! waiting requests.
 
+mod hand_over;
 mod high_watermark;
 mod isr;
 
@@ -9,8 +10,10 @@ use std::collections::BTreeMap;
 
 use odradek_model::{BrokerId, LeaderEpoch, MonotonicTime, Offset, PartitionEpoch};
 
+pub(crate) use self::hand_over::{HandOver, HandOverStep, LogProgress};
+pub use self::hand_over::{HandOverEnd, HandOverOutcome, HandOverRequest};
 use self::isr::PendingChange;
-pub use self::isr::{IsrChange, IsrChangeOutcome, IsrMember};
+pub use self::isr::{HandOverProposal, IsrChange, IsrChangeOutcome, IsrMember};
 use crate::progress::FollowerProgress;
 
 /// The metadata of a partition that this broker leads.
@@ -24,6 +27,8 @@ pub struct Leadership {
     pub replicas: Vec<BrokerId>,
     /// The in-sync replicas, including this broker.
     pub in_sync: Vec<BrokerId>,
+    /// Set while the controller asks this leader to hand over. Boxed, since that is rare.
+    pub hand_over: Option<Box<HandOverRequest>>,
 }
 
 /// State of a leader.
@@ -39,6 +44,8 @@ pub(crate) struct Leader {
     pub(crate) followers: BTreeMap<BrokerId, Box<FollowerProgress>>,
     /// The ISR change without a known outcome. Boxed, since few partitions have one.
     pub(crate) pending: Option<Box<PendingChange>>,
+    /// The progress of the hand-over that [`Leadership::hand_over`] requests.
+    pub(crate) hand_over: Option<Box<HandOver>>,
     /// ISR changes sent for the current partition epoch.
     pub(crate) attempts: u32,
     /// Whether compaction keeps tombstones and markers, because a new backup is being read from the log.
@@ -52,10 +59,11 @@ impl Leader {
     pub(crate) fn new(local: BrokerId, leadership: Leadership, epoch_start_offset: Offset, now: MonotonicTime) -> Self {
         let mut leader = Self {
             local,
-            leadership: Leadership { replicas: Vec::new(), in_sync: Vec::new(), ..leadership },
+            leadership: Leadership { replicas: Vec::new(), in_sync: Vec::new(), hand_over: None, ..leadership },
             epoch_start_offset,
             followers: BTreeMap::new(),
             pending: None,
+            hand_over: None,
             attempts: 0,
             holds_removals: false,
             compaction_limit: None,

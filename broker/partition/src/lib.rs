@@ -17,7 +17,7 @@
 //!    half of `replica.lag.time.max.ms`, and [`Partition::handle_broker_changes`] when the status of a broker has
 //!    changed. Send [`PartitionEffect::ProposeIsr`] to the controller, and pass the response to
 //!    [`Partition::handle_isr_outcome`]. A committed ISR change arrives with the metadata. Only one ISR change is in
-//!    flight at a time.
+//!    flight at a time. After [`PartitionEffect::HandOverBegan`], call [`Partition::tick`] every 100 ms.
 //! 3. **Follower.** In a loop, send the request that [`Partition::next_step`] returns, pass the response to
 //!    [`Partition::start_fetch_response`] or [`Partition::start_offsets_response`], and run the resulting job. After an
 //!    error, or if no response arrives, back off before the next step. Only these jobs truncate a follower's log and
@@ -80,7 +80,9 @@ pub use follower::{
     RequestNumber, TieredRestart,
 };
 pub use isolation::Isolation;
-pub use leader::{IsrChange, IsrChangeOutcome, IsrMember, Leadership};
+pub use leader::{
+    HandOverEnd, HandOverOutcome, HandOverProposal, HandOverRequest, IsrChange, IsrChangeOutcome, IsrMember, Leadership,
+};
 pub use partition::{
     Acks, AppendOutcome, CheckVerdict, CheckpointTicket, CompletedCheck, CompletedDownload, CompletedResponse,
     CompletedRestore, CompletedWrite, DeleteOutcome, DownloadJob, DownloadStep, DownloadedObject, FetchedState,

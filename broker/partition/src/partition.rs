@@ -12,6 +12,7 @@ mod fetches;
 mod follower_job;
 #[cfg(test)]
 mod fork;
+mod hand_over;
 mod maintenance;
 #[cfg(any(test, feature = "planted-bugs"))]
 mod planted;
@@ -49,7 +50,7 @@ use crate::brokers::LocalBroker;
 use crate::error::LeadershipError;
 use crate::follower::{Follower, RefusedTruncation};
 use crate::isolation::Isolation;
-use crate::leader::{IsrChange, Leader, Leadership};
+use crate::leader::{HandOverEnd, IsrChange, Leader, Leadership};
 use crate::log_slot::LogSlot;
 use crate::planted::{Planted, PlantedBug};
 use crate::refusals::Refusals;
@@ -140,6 +141,10 @@ pub enum PartitionEffect {
     /// Send this change to the controller and pass the response to [`Partition::handle_isr_outcome`]. Attempts
     /// after the first back off for 50 ms.
     ProposeIsr(IsrChange),
+    /// Call [`Partition::tick`] every 100 ms while [`Partition::is_handing_over`].
+    HandOverBegan,
+    /// Call [`Partition::next_write`], since the leader may have held batches back.
+    HandOverEnded(HandOverEnd),
 }
 
 #[derive(Debug)]
@@ -719,7 +724,7 @@ impl Partition {
     }
 
     /// Requests a flush if one is due, raises a leader's high watermark as far as possible, and wakes the requests
-    /// that waited for that (`maybeIncrementLeaderHW`).
+    /// that waited for that (`maybeIncrementLeaderHW`). A hand-over may have waited for these requests.
     fn advance_high_watermark(&mut self) -> Vec<PartitionEffect> {
         let mut effects = Vec::new();
         if !matches!(self.role, Role::Idle | Role::Elected(_)) && !self.flush_running && self.is_flush_due() {
@@ -739,6 +744,7 @@ impl Partition {
         if let Some(committed) = committed.filter(|committed| may_move && *committed > self.high_watermark) {
             self.raise_high_watermark(committed, &mut effects);
         }
+        self.advance_hand_over(&mut effects);
         effects
     }
 

@@ -28,6 +28,12 @@ pub enum PlantedBug {
     RepeatedMetadataSettles,
     /// An ISR change with an unknown outcome is taken for refused.
     UnknownOutcomeReverted,
+    /// A leader hands over without waiting for its successor.
+    HandOverWithoutWaiting,
+    /// A leader hands over while appended batches still wait for their commit.
+    HandOverBeforeResponses,
+    /// A leader appends again when the controller is slow to confirm its hand-over.
+    AppendsResumedTooEarly,
     /// Records above the high watermark are compacted too.
     UncommittedRecordsCompacted,
     /// Records are compacted before the later ones with their keys are fsynced.

@@ -58,7 +58,7 @@ enum Condition {
 }
 
 /// The requests that wait for one partition.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct Waits {
     set: WaitSet<Condition>,
     counts: WaitCounts,
@@ -69,7 +69,7 @@ pub(crate) struct Waits {
 }
 
 /// The number of waiting requests of each kind.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 struct WaitCounts {
     produces: usize,
     consumers: usize,
@@ -139,6 +139,12 @@ impl Waits {
     /// Whether a deletion waits. Otherwise the low watermark need not be computed.
     pub(crate) fn has_deletions(&self) -> bool {
         self.counts.deletions > 0
+    }
+
+    /// The lowest high watermark for which a produce waits.
+    pub(crate) fn first_awaited_commit(&self) -> Option<Offset> {
+        let (condition, _) = self.set.first_in(Condition::Committed(i64::MIN), Condition::Committed(i64::MAX))?;
+        if let Condition::Committed(offset) = condition { Some(offset) } else { None }
     }
 
     /// Number of consumers' fetches that wait.
@@ -211,7 +217,7 @@ impl Waits {
     /// Removes the tokens with a kind of condition whose value is reached, lowest first.
     fn take_reached(&mut self, kind: impl Fn(i64) -> Condition, value: i64, woken: &mut Vec<WaitToken>) {
         while *self.counts.of(kind(value)) > 0
-            && let Some(token) = self.set.first_in(kind(i64::MIN), kind(value))
+            && let Some((_, token)) = self.set.first_in(kind(i64::MIN), kind(value))
         {
             self.cancel(token);
             woken.push(token);
@@ -239,7 +245,7 @@ impl Waits {
 }
 
 /// Counts the bytes that have become visible since the replica was opened.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 struct VisibleBytes {
     visible: i64,
     /// Appends that are not visible yet: the offset after each, and its bytes.

@@ -10,9 +10,9 @@ mod alter_tiered;
 use odradek_metadata::{
     AffectedPartition, AffectedPartitions, AllocateProducerIds, AllocateProducerIdsError, AlterPartition,
     AlterPartitionError, AlterPartitionRefusal, AlterPartitionReply, AlteredPartition, BrokerCapacity, Endpoint,
-    Heartbeat, HeartbeatLoad, HeartbeatReply, LeaderlessLog, MayStop, ProducerIdBlock, ProposedPartition,
-    ProposedReplica, RegisterBroker, RegisterBrokerError, ReplicaLog, ReplicaLogEnd, StaleHeartbeat, StopReason,
-    StopVerdict,
+    Heartbeat, HeartbeatLoad, HeartbeatReply, LeaderlessLog, MayStop, ProducerIdBlock, ProposedHandOver,
+    ProposedPartition, ProposedReplica, RegisterBroker, RegisterBrokerError, ReplicaLog, ReplicaLogEnd, StaleHeartbeat,
+    StopReason, StopVerdict,
 };
 use odradek_model::{
     BrokerEpoch, BrokerId, ClusterId, DirectoryId, EndRecovery, LogPosition, TopicId, TopicIdPartition, TopicName,
@@ -272,6 +272,8 @@ pub(crate) fn alter_partition_request(command: &AlterPartition) -> AlterPartitio
         partition_epoch: proposed.partition_epoch,
         isr: proposed.isr.iter().map(member).collect(),
         recovering: proposed.recovering,
+        successor: if let Some(ProposedHandOver::Complete(successor)) = proposed.hand_over { successor.0 } else { -1 },
+        cancels_hand_over: proposed.hand_over == Some(ProposedHandOver::Cancel),
     });
     AlterPartitionRequest {
         broker_id: command.broker_id.0,
@@ -293,6 +295,10 @@ pub fn decode_alter_partition_request(request: &AlterPartitionRequest) -> AlterP
         partition_epoch: proposed.partition_epoch,
         isr: proposed.isr.iter().map(member).collect(),
         recovering: proposed.recovering,
+        hand_over: match proposed.successor {
+            ..0 => proposed.cancels_hand_over.then_some(ProposedHandOver::Cancel),
+            successor => Some(ProposedHandOver::Complete(BrokerId(successor))),
+        },
     });
     AlterPartition {
         broker_id: BrokerId(request.broker_id),

@@ -2,6 +2,7 @@
 //! The metrics of replicas.
 //!
 //! Looking up a series by its labels costs more than counting, so each replica keeps the [`TopicMetrics`] of its topic.
+mod hand_overs;
 mod histogram;
 mod log_cleaner;
 mod repair;
@@ -12,6 +13,7 @@ use odradek_model::TopicName;
 use parking_lot::{Mutex, MutexGuard};
 use prometheus_client::metrics::counter::Counter;
 
+pub use self::hand_overs::HandOverMetrics;
 pub use self::histogram::{Histogram, HistogramCounts};
 pub use self::log_cleaner::LogCleanerMetrics;
 pub use self::repair::RepairMetrics;
@@ -85,6 +87,7 @@ pub struct ReplicaMetrics {
     pub isr_shrinks: Counter,
     /// Changes that added replicas.
     pub isr_expands: Counter,
+    pub hand_overs: HandOverMetrics,
     pub log_cleaner: LogCleanerMetrics,
     /// The scrubber and the repairs.
     pub repair: RepairMetrics,

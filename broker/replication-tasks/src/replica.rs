@@ -101,6 +101,9 @@ pub trait Replicator: Send + Sync + fmt::Debug {
     /// Sends an ISR change to the controller.
     fn submit_isr_change(&self, key: TopicIdPartition, change: IsrChange, now: MonotonicTime);
 
+    /// Calls [`Replica::tick`] frequently until the replica's hand-over has ended.
+    fn watch_hand_over(&self, replica: &Arc<Replica>);
+
     /// Resumes fetching of a partition after its write, fsync or checkpoint is complete.
     fn resume_fetch(&self, key: TopicIdPartition);
 
@@ -426,6 +429,12 @@ impl Replica {
                 PartitionEffect::ProposeIsr(change) => {
                     events::report(|| [ReplicaEvent::IsrChangeSubmitted(self.key(), change.clone())]);
                     self.context.replicator.submit_isr_change(self.key(), change, self.context.clock.monotonic());
+                }
+                PartitionEffect::HandOverBegan => self.context.replicator.watch_hand_over(self),
+                PartitionEffect::HandOverEnded(end) => {
+                    self.context.metrics.hand_overs.record(end, self.context.clock.monotonic());
+                    // Writes the batches that were held during the pause.
+                    self.release(self.lock());
                 }
                 // At most one fsync of a partition runs at a time, and its end triggers the next one if needed. At
                 // most one is scheduled: it covers all appends before its start.

@@ -6,12 +6,14 @@
 //! - One task sends ISR changes to the controller.
 //! - One task writes the checkpoints after logs have been truncated.
 //! - One task handles read barriers.
+//! - One task checks the timeouts of hand-overs.
 //! - While followers have to skip records in the bucket, a task for each leader restarts their logs.
 //!
 //! This module must not depend on sockets. It reaches other brokers through [`ReplicaClient`] and
 //! [`ControllerChannel`].
 mod checkpointing;
 mod fetching;
+mod hand_overs;
 mod isr_changes;
 mod ports;
 mod read_barrier;
@@ -38,6 +40,7 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use self::fetching::RequestLoop;
+use self::hand_overs::HandOvers;
 
 pub use self::ports::{ControllerChannel, ControllerChannelError, ReplicaClient, ReplicaClientError, ResponseFuture};
 pub use self::read_barrier::MAX_PARTITIONS;
@@ -65,6 +68,7 @@ pub struct Replication {
     leader_throttle: Mutex<Option<Throttle>>,
     alter_partitions: Mutex<AlterPartitionManager>,
     isr_change_submitted: Notify,
+    hand_overs: HandOvers,
     read_barrier: ReadBarrier,
     tiered_restarts: Arc<TieredRestarts>,
     /// Replicas whose checkpoints are not written yet. Each has at most one request for its log start and one for a
@@ -153,6 +157,7 @@ impl Replication {
             leader_throttle: Mutex::default(),
             alter_partitions: Mutex::default(),
             isr_change_submitted: Notify::new(),
+            hand_overs: HandOvers::default(),
             read_barrier: ReadBarrier::default(),
             tiered_restarts: Arc::default(),
             truncated_replicas: parking_lot::Mutex::default(),
@@ -179,6 +184,7 @@ impl Replication {
         drop(fetchers);
         context.spawn("ISR changes", isr_changes::run(Arc::clone(self), context.clone()));
         context.spawn("checkpoints after truncation", checkpointing::run(Arc::clone(self), context.clone()));
+        context.spawn("hand-overs", hand_overs::run(Arc::clone(self), context.clone()));
         context.spawn("read barrier", read_barrier::run(Arc::clone(self), context.clone()));
     }
 
@@ -304,6 +310,10 @@ impl Replicator for Replication {
     fn submit_isr_change(&self, key: TopicIdPartition, change: IsrChange, now: MonotonicTime) {
         self.alter_partitions().submit(key, change, now);
         self.isr_change_submitted.notify_one();
+    }
+
+    fn watch_hand_over(&self, replica: &Arc<Replica>) {
+        self.hand_overs.add(replica);
     }
 
     fn restart_fetch(&self, key: TopicIdPartition) {

@@ -4,9 +4,11 @@
 
 use std::collections::HashMap;
 
-use odradek_metadata::{AlterPartition, AlterPartitionError, AlterPartitionReply, ProposedPartition, ProposedReplica};
+use odradek_metadata::{
+    AlterPartition, AlterPartitionError, AlterPartitionReply, ProposedHandOver, ProposedPartition, ProposedReplica,
+};
 use odradek_model::{BrokerEpoch, BrokerId, ControllerEpoch, TopicIdPartition};
-use odradek_partition::{IsrChangeOutcome, IsrMember};
+use odradek_partition::{HandOverProposal, IsrChangeOutcome, IsrMember};
 
 use crate::{AlterPartitionBatch, AlterPartitionItem};
 
@@ -27,6 +29,10 @@ impl AlterPartitionBatch {
             isr: change.in_sync.iter().map(member).collect(),
             // A leader that proposes an ISR has finished its own recovery.
             recovering: false,
+            hand_over: change.hand_over.map(|proposal| match proposal {
+                HandOverProposal::Complete(successor) => ProposedHandOver::Complete(successor),
+                HandOverProposal::Cancel => ProposedHandOver::Cancel,
+            }),
         });
         let (sequence, partitions) = (self.sequence, partitions.collect());
         AlterPartition { broker_id: local, broker_epoch, controller_epoch, sequence, partitions }
@@ -84,6 +90,7 @@ mod tests {
             partition_epoch: epoch + 1,
             in_sync: vec![leader, follower],
             attempt: 1,
+            hand_over: None,
         };
         let item = |partition| AlterPartitionItem { key: key(7, partition), change: change(partition) };
         AlterPartitionBatch { sequence: 5, items: (0..4).map(item).collect() }

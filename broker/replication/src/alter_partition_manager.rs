@@ -99,7 +99,7 @@ mod tests {
     }
 
     fn change(partition_epoch: i32, attempt: u32) -> IsrChange {
-        IsrChange { leader_epoch: 1, partition_epoch, in_sync: Vec::new(), attempt }
+        IsrChange { leader_epoch: 1, partition_epoch, in_sync: Vec::new(), attempt, hand_over: None }
     }
 
     #[test]

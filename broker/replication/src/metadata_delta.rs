@@ -14,7 +14,7 @@ use odradek_model::{
     BrokerId, BucketState, CleanupPolicy, LeaderEpoch, RETENTION_PAUSED, ThrottledReplicas, TopicDefaults,
     TopicIdPartition, TopicSettings,
 };
-use odradek_partition::{Followership, Leadership, RoleChange};
+use odradek_partition::{Followership, HandOverRequest, Leadership, RoleChange};
 
 use crate::planted::{Planted, PlantedBug};
 use crate::{FetcherId, fetcher_of};
@@ -402,7 +402,13 @@ pub fn role_change(local: BrokerId, partition: &PartitionImage) -> RoleChange {
     match partition.leader {
         Some(leader) if leader == local => {
             let (replicas, in_sync) = (partition.replicas.clone(), partition.isr.clone());
-            RoleChange::Leader(Leadership { leader_epoch, partition_epoch, replicas, in_sync })
+            let hand_over = partition.hand_over.as_ref().map(|hand_over| {
+                Box::new(HandOverRequest {
+                    successors: hand_over.successors.clone(),
+                    is_required: hand_over.is_required,
+                })
+            });
+            RoleChange::Leader(Leadership { leader_epoch, partition_epoch, replicas, in_sync, hand_over })
         }
         Some(leader) => {
             let is_fully_replicated = partition.isr.len() == partition.replicas.len();

@@ -5,12 +5,14 @@
 //! replica manager whether the logs of a new topic exist yet.
 //!
 //! - `handover` notices that a request failed because this broker has stopped being the controller.
+//! - `leader_changes` waits for the hand-overs of partitions that an election or a reassignment has requested.
 //! - `lost_leaders` delays responses that name leaders until those leaders can serve requests.
 //! - `metadata_lag` waits until all brokers have applied a change, and lets this broker catch up with the voters.
 //! - `reconnections` makes clients reconnect after a broker has become silent.
 //! - `view` describes the state of the cluster, and `partition_health` counts the partitions that lack a leader or replicas.
 //! - `stop_check` asks the controller whether a broker may stop.
 pub(crate) mod handover;
+mod leader_changes;
 mod lost_leaders;
 mod metadata_lag;
 mod partition_health;

@@ -194,6 +194,7 @@ pub(crate) fn reassignment_code(error: &ReassignmentError) -> ErrorCode {
         ReassignmentError::InvalidAssignment(_) => ErrorCode::InvalidReplicaAssignment,
         ReassignmentError::ReplicationFactorChanged { .. } => ErrorCode::InvalidReplicationFactor,
         ReassignmentError::Duplicate | ReassignmentError::TooMany => ErrorCode::InvalidRequest,
+        ReassignmentError::HandingOver => ErrorCode::RequestTimedOut,
         ReassignmentError::Capacity(_) => ErrorCode::PolicyViolation,
     }
 }
@@ -203,11 +204,13 @@ pub(crate) fn elect_leaders_code(error: &ElectLeadersError) -> ErrorCode {
     match error {
         ElectLeadersError::UnknownTopic | ElectLeadersError::UnknownPartition => ErrorCode::UnknownTopicOrPartition,
         ElectLeadersError::NotNeeded => ErrorCode::ElectionNotNeeded,
-        ElectLeadersError::PreferredLeaderNotAvailable(_) => ErrorCode::PreferredLeaderNotAvailable,
+        ElectLeadersError::PreferredLeaderNotAvailable(_) | ElectLeadersError::HandOverCancelled(_) => {
+            ErrorCode::PreferredLeaderNotAvailable
+        }
         ElectLeadersError::EligibleLeadersNotAvailable
         | ElectLeadersError::LogNotReported(_)
         | ElectLeadersError::EndNotRecovered(_) => ErrorCode::EligibleLeadersNotAvailable,
-        ElectLeadersError::TooMany => ErrorCode::RequestTimedOut,
+        ElectLeadersError::TooMany | ElectLeadersError::HandOverInProgress => ErrorCode::RequestTimedOut,
     }
 }
 

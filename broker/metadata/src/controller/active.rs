@@ -26,6 +26,7 @@ use std::collections::VecDeque;
 use odradek_model::{BrokerId, ControllerEpoch, Offset, ProbeOutcome, Timestamp};
 
 use super::broker_loads::BrokerLoads;
+use super::hand_over::{self, HandOverWatch};
 use super::log_reports::LogReports;
 use super::register_broker::logs_after_restart;
 use super::sessions::{BrokerSessions, BrokerStateChange, HeartbeatReply, Probe, StaleHeartbeat};
@@ -128,6 +129,7 @@ pub struct ActiveController {
     sessions: BrokerSessions,
     log_reports: LogReports,
     loads: BrokerLoads,
+    hand_overs: HandOverWatch,
     committed: Offset,
     /// In the order of `end`.
     pending_replies: VecDeque<PendingReply>,
@@ -163,6 +165,7 @@ impl ActiveController {
             sessions,
             log_reports: LogReports::default(),
             loads: BrokerLoads::new(now),
+            hand_overs: HandOverWatch::default(),
             committed,
             pending_replies: VecDeque::new(),
             maintenance_at,
@@ -195,7 +198,7 @@ impl ActiveController {
 
     /// When to send [`ControllerEvent::Tick`].
     pub fn next_tick(&self) -> MonotonicMs {
-        [self.sessions.next_expiry(&self.image), self.partial_maintenance_at]
+        [self.sessions.next_expiry(&self.image), self.partial_maintenance_at, self.hand_overs.due_at]
             .into_iter()
             .flatten()
             .fold(self.maintenance_at, MonotonicMs::min)
@@ -207,6 +210,7 @@ impl ActiveController {
             // Heartbeats that arrived during the pause are queued behind this event. The pause may have begun right after the
             // last one, and the next event is often expected when a session ends.
             self.sessions.extend_all(now - self.handled_at);
+            self.hand_overs = HandOverWatch::default();
         }
         self.handled_at = now;
         let mut effects = Vec::new();
@@ -231,6 +235,11 @@ impl ActiveController {
                 let reply = outcome.map(|outcome| {
                     if let Some(change) = outcome.change {
                         self.change_state(change, now, wall_ms, &mut effects);
+                    }
+                    if outcome.starts_hand_overs {
+                        let records =
+                            hand_over::before_stop(&self.image, &self.settings_in_force(), heartbeat.broker_id);
+                        self.append(records, &mut effects);
                     }
                     outcome.reply
                 });
@@ -266,6 +275,9 @@ impl ActiveController {
             }
             ControllerEvent::Tick { placement_seed } => {
                 self.fence_expired(now, wall_ms, &mut effects);
+                if self.hand_overs.due_at.is_some_and(|at| now >= at) {
+                    self.check_hand_overs(now, wall_ms, &mut effects);
+                }
                 let resize = ControllerCommand::ResizeInternalTopics { placement_seed };
                 if now >= self.maintenance_at {
                     let commands = [ControllerCommand::ElectLeaderless, ControllerCommand::BalanceLeaders, resize];
@@ -283,8 +295,24 @@ impl ActiveController {
         while self.pending_replies.front().is_some_and(|pending| pending.end <= self.committed) {
             effects.extend(self.pending_replies.pop_front().map(|pending| pending.effect));
         }
+        self.hand_overs.schedule(&self.image, now);
         self.expected_at = self.next_tick().max(now);
         effects
+    }
+
+    fn check_hand_overs(&mut self, now: MonotonicMs, wall_ms: Timestamp, effects: &mut Vec<ControllerEffect>) {
+        let overdue = self.hand_overs.check(&self.image);
+        let (forced, cancelled) = (overdue.forced.len(), overdue.cancelled.len());
+        if forced + cancelled > 0 {
+            tracing::warn!(
+                forced,
+                cancelled,
+                "leaders have not responded to hand-overs; ending these without the leaders"
+            );
+            self.execute(&ControllerCommand::EndHandOvers(overdue), now, wall_ms, effects);
+        }
+        let records = hand_over::retry_for_reassignments(&self.image, &self.settings_in_force());
+        self.append(records, effects);
     }
 
     /// Decides the command, in several batches if one cannot hold all changes, and applies the records to the image.

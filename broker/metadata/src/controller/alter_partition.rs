@@ -23,7 +23,7 @@ use std::collections::BTreeSet;
 use odradek_model::{BrokerEpoch, BrokerId, ControllerEpoch, LeaderEpoch, PartitionEpoch, TopicId, TopicIdPartition};
 use thiserror::Error;
 
-use super::partition_change::PartitionChange;
+use super::partition_change::{Election, PartitionChange};
 use super::partition_updates::{MAX_CHANGES, is_active};
 use super::{ControllerSettings, Decision, PlantedBug};
 use crate::records::RecordBody;
@@ -36,6 +36,15 @@ pub struct ProposedReplica {
     pub broker_id: BrokerId,
     /// The broker epoch under which it fetched. `None` is not checked (-1 on the wire; used for the leader itself).
     pub broker_epoch: Option<BrokerEpoch>,
+}
+
+/// A leader's response to a requested [`HandOver`](crate::HandOver).
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum ProposedHandOver {
+    /// The leader has stopped appending, and this replica is to lead.
+    Complete(BrokerId),
+    /// No successor has caught up in time, and the leader stays.
+    Cancel,
 }
 
 /// The proposed ISR of one partition.
@@ -51,6 +60,8 @@ pub struct ProposedPartition {
     pub isr: Vec<ProposedReplica>,
     /// Whether the leader is still recovering from an unclean election.
     pub recovering: bool,
+    /// With this, the ISR is checked as usual, but does not change.
+    pub hand_over: Option<ProposedHandOver>,
 }
 
 /// The proposals of one broker. Each partition occurs once, since it has at most one change in flight.
@@ -144,9 +155,9 @@ pub enum AlterPartitionError {
     /// A member is not registered with the given epoch, fenced or shutting down (`INELIGIBLE_REPLICA`, 107).
     #[error("broker {0} is not eligible for the ISR: unregistered, restarted, fenced or shutting down")]
     IneligibleReplica(BrokerId),
-    /// The proposal was accepted and completed a reassignment, which removed the leadership of the proposer
-    /// (`NEW_LEADER_ELECTED`, 108). The proposer waits for newer metadata.
-    #[error("the change completed a reassignment, which elected a new leader")]
+    /// The proposal was accepted and ended the leadership of the proposer (`NEW_LEADER_ELECTED`, 108). The proposer
+    /// waits for newer metadata.
+    #[error("the change elected a new leader")]
     NewLeaderElected,
 }
 
@@ -194,7 +205,14 @@ fn alter(
     let partition = image.partition(proposed.key).ok_or(AlterPartitionError::UnknownPartition)?;
     check(image, settings, partition, proposer, proposed)?;
     let mut change = PartitionChange::new(settings, topic, proposed.key, partition);
-    change.isr = proposed.isr.iter().map(|replica| replica.broker_id).collect();
+    match proposed.hand_over {
+        None => change.isr = proposed.isr.iter().map(|replica| replica.broker_id).collect(),
+        // The request ends even if the successor is not eligible, since the leader appends nothing until then.
+        Some(ProposedHandOver::Complete(successor)) => {
+            (change.election, change.hand_over) = (Election::Successor(successor), None);
+        }
+        Some(ProposedHandOver::Cancel) => change.cancel_hand_over(),
+    }
     change.recovering = proposed.recovering;
     if change.isr != partition.isr {
         // The leader has applied all earlier changes, and may have committed records since.

@@ -55,6 +55,7 @@ impl ControllerCommand {
             | Self::MayStop(_)
             | Self::ElectLeaderless
             | Self::BalanceLeaders
+            | Self::EndHandOvers(_)
             | Self::ResizeInternalTopics { .. } => 0,
         }
     }

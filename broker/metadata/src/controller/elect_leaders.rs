@@ -9,7 +9,7 @@ use thiserror::Error;
 
 use super::log_reports::LogReports;
 use super::min_isr::TopicElectionSettings;
-use super::partition_change::{Election, PartitionChange};
+use super::partition_change::{Election, PartitionChange, needs_hand_over};
 use super::partition_updates::{MAX_CHANGES, is_active};
 use super::refill::{Permission, with_refill};
 use super::{ControllerSettings, Decision, ReplicaLogEnd};
@@ -19,7 +19,7 @@ use crate::{Image, PartitionImage, Record, TopicImage};
 /// Which election is requested.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum ElectionKind {
-    /// Elect the preferred leader.
+    /// Elect the preferred leader. If the partition has a leader, success only means that it is asked to hand over.
     Preferred,
     /// Elect an active replica if the partition has no leader, preferably the most advanced one. Acknowledged records may be lost.
     Unclean,
@@ -49,6 +49,14 @@ pub enum ElectLeadersError {
     /// The preferred leader is not active or not in sync (`PREFERRED_LEADER_NOT_AVAILABLE`, 80).
     #[error("The preferred leader was not available. Broker {0} is not active or not in sync.")]
     PreferredLeaderNotAvailable(BrokerId),
+    /// The leader has cancelled the hand-over (`PREFERRED_LEADER_NOT_AVAILABLE`, 80).
+    #[error(
+        "The preferred leader was not available. The hand-over to broker {0} was cancelled, because a replica did not catch up in time."
+    )]
+    HandOverCancelled(BrokerId),
+    /// The hand-over is still in progress (`REQUEST_TIMED_OUT`, 7).
+    #[error("the leader has not handed the partition over yet")]
+    HandOverInProgress,
     /// No replica is active (`ELIGIBLE_LEADERS_NOT_AVAILABLE`, 83).
     #[error("no replica is available")]
     EligibleLeadersNotAvailable,
@@ -80,7 +88,7 @@ pub(super) fn decide(
             return Err(ElectLeadersError::TooMany);
         }
         let record = elect(image, settings, reports, command.kind, key.ok_or(ElectLeadersError::UnknownTopic)?)?;
-        records.extend(with_refill(image, settings, record, Permission::Request));
+        records.extend(record.into_iter().flat_map(|record| with_refill(image, settings, record, Permission::Request)));
         Ok(())
     };
     let reply = if let Some(partitions) = &command.partitions {
@@ -117,7 +125,7 @@ pub(super) fn elect_where_permitted(
                 && TopicElectionSettings::of(topic, &settings.topic_defaults).unclean_leader_election
         })
     };
-    let elect = |key| elect(image, settings, Some(reports), ElectionKind::Unclean, key).ok();
+    let elect = |key| elect(image, settings, Some(reports), ElectionKind::Unclean, key).ok().flatten();
     // Each election may take two records.
     let elections = keys.filter(is_permitted).filter_map(elect).take(MAX_CHANGES / 2);
     elections.flat_map(|record| with_refill(image, settings, record, Permission::Setting)).collect()
@@ -127,13 +135,14 @@ fn name_of<P>((key, topic, _): (TopicIdPartition, &Arc<TopicImage>, P)) -> (Stri
     (topic.name.to_string(), key.partition)
 }
 
+/// Returns no record if the hand-over is requested already.
 fn elect(
     image: &Image,
     settings: &ControllerSettings,
     reports: Option<&LogReports>,
     kind: ElectionKind,
     key: TopicIdPartition,
-) -> Result<Record, ElectLeadersError> {
+) -> Result<Option<Record>, ElectLeadersError> {
     let partition = image.partition(key).ok_or(ElectLeadersError::UnknownPartition)?;
     let topic = image.topic_by_id(key.topic).ok_or(ElectLeadersError::UnknownTopic)?;
     let (is_needed, election, unavailable) = match kind {
@@ -153,9 +162,14 @@ fn elect(
         None => Vec::new(),
     };
     let mut change = PartitionChange::new(settings, topic, key, partition);
+    if kind == ElectionKind::Preferred && needs_hand_over(topic, key, partition) {
+        change.prefer_first_replica();
+        let is_in_sync = partition.isr.contains(&partition.preferred_leader());
+        return if is_in_sync { Ok(change.build(|broker| is_active(image, broker))) } else { Err(unavailable) };
+    }
     (change.election, change.awaits_reports) = (election, false);
     match change.build(|broker| is_active(image, broker) && !behind.contains(&broker)) {
-        Some(record) if matches!(&record.body, RecordBody::Partition(next) if next.leader >= 0) => Ok(record),
+        Some(record) if matches!(&record.body, RecordBody::Partition(next) if next.leader >= 0) => Ok(Some(record)),
         _ => Err(unavailable),
     }
 }

@@ -12,8 +12,9 @@ use std::collections::BTreeMap;
 use odradek_model::{BrokerId, MANAGED_REPLICATION_FACTOR, MANAGED_TOPICS, SettingError, TopicIdPartition, TopicName};
 
 use super::maintenance::{MAX_ELECTIONS, progress};
+use super::partition_updates::is_active;
 use super::placement::{self, PlaceableBroker};
-use super::{CommandProgress, ControllerSettings, Decision, reassignment};
+use super::{CommandProgress, ControllerSettings, Decision, hand_over, reassignment};
 use crate::{BrokerImage, Image, PartitionImage};
 
 pub(super) const CLEANUP_POLICY: &str = "cleanup.policy";
@@ -86,18 +87,27 @@ pub(super) fn resize(image: &Image, settings: &ControllerSettings, seed: u64) ->
             let key = TopicIdPartition { topic: topic.id, partition: index as i32 };
             // `start` refuses only targets without a replica that has all records, and the removed ones stay until
             // then.
-            records.extend(reassignment::start(image, settings, topic, key, partition, &target).ok().flatten());
+            let Ok(Some(record)) = reassignment::start(image, settings, topic, key, partition, &target) else {
+                continue;
+            };
+            records.extend(match hand_over::before_removal(image, settings, &record) {
+                Some(change) => change.build(|broker| is_active(image, broker)),
+                None => Some(record),
+            });
         }
     }
     progress(records)
 }
 
-/// Whether a partition needs more replicas once its reassignment has ended. [`resize`] skips it until then.
+/// Whether a partition needs more replicas once its reassignment has ended, or may need another target after a hand-over.
+/// [`resize`] skips it until then.
 pub(super) fn is_resize_deferred(image: &Image) -> bool {
     let wanted = receivers(image).len().min(MANAGED_REPLICATION_FACTOR);
     let topics = MANAGED_TOPICS.into_iter().filter_map(|name| image.topic(name));
     let mut partitions = topics.flat_map(|topic| topic.partitions.iter());
-    partitions.any(|found| found.is_reassigning() && found.replicas.len() < wanted + found.removing.len())
+    partitions.any(|found| {
+        found.is_reassigning() && (found.replicas.len() < wanted + found.removing.len() || found.hand_over.is_some())
+    })
 }
 
 /// The brokers that can copy a new replica now.

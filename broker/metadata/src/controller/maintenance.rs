@@ -2,7 +2,7 @@
 //! The elections that the controller's periodic maintenance runs: it elects leaders for leaderless partitions, and
 //! moves leadership back to preferred replicas.
 
-use super::partition_change::{Election, PartitionChange};
+use super::partition_change::PartitionChange;
 use super::partition_updates::is_active;
 use super::refill::{Permission, with_refill};
 use super::{CommandProgress, ControllerSettings, Decision};
@@ -27,12 +27,12 @@ pub(super) fn elect_leaderless(image: &Image, settings: &ControllerSettings) -> 
     progress(records)
 }
 
-/// Moves leadership to preferred leaders that are in sync.
+/// Asks leaders to hand over to preferred leaders that are in sync.
 pub(super) fn balance_leaders(image: &Image, settings: &ControllerSettings) -> Decision<CommandProgress> {
     let mut records = Vec::new();
     for (key, topic, partition) in image.unbalanced_partitions() {
         let mut change = PartitionChange::new(settings, topic, key, partition);
-        change.election = Election::Preferred;
+        change.prefer_first_replica();
         records.extend(change.build(|broker| is_active(image, broker)));
         if records.len() == MAX_ELECTIONS {
             break;

@@ -3,7 +3,8 @@
 //! `PartitionReassignmentReplicas` in Kafka).
 //!
 //! This is the only module that elects leaders, maintains the ELR and raises epochs. It applies these rules:
-//! 1. A reassignment is completed when all added replicas are in sync.
+//! 1. A reassignment is completed when all added replicas are in sync. If it removes the leader, that leader is first asked to
+//!    hand over.
 //! 2. While the ISR is below the effective min ISR, replicas that leave it join the ELR, unless their logs may be
 //!    incomplete after a restart.
 //! 3. Replicas that leave the ISR are remembered until a leader next changes the ISR
@@ -14,17 +15,18 @@
 //!    as [recovering](PartitionImage::recovering).
 //! 5. The leader epoch rises whenever the leader changes, even to no leader, and when a reassignment removes a replica.
 //!    The partition epoch rises with each record.
+//! 6. A requested [`HandOver`] ends with any change of the leader, and when none of its successors is in sync any more.
 //!
 //! This module must not depend on why the partition changes.
 
 use bytes::Bytes;
-use odradek_model::{BrokerId, LeaderEpoch, LogPosition, PARTITION_EPOCH_JUMP, TopicIdPartition};
+use odradek_model::{BackupPhase, BrokerId, LeaderEpoch, LogPosition, PARTITION_EPOCH_JUMP, TopicIdPartition};
 
 use super::min_isr::TopicElectionSettings;
 use super::{ControllerSettings, PlantedBug};
 use crate::image::{Doubt, LastKnownReplica, doubted_record, last_known_record, partition_record};
 use crate::records::PartitionRecord;
-use crate::{PartitionImage, Record, TopicImage};
+use crate::{HandOver, PartitionImage, Record, TopicImage};
 
 /// The kind of election. Members of the ISR are always eligible, or of the ELR while the ISR is empty.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -33,6 +35,8 @@ pub(super) enum Election {
     Online,
     /// Elects the preferred leader if it is eligible; otherwise like [`Election::Online`].
     Preferred,
+    /// Elects this successor of the current leader if it is eligible; otherwise like [`Election::Online`].
+    Successor(BrokerId),
     /// Like [`Election::Online`]; if no replica is eligible, any active replica.
     Unclean,
     /// Like [`Election::Online`]; if no replica is eligible, this one. It has the most advanced log after all replicas
@@ -75,6 +79,11 @@ pub(super) struct PartitionChange<'a> {
     /// Whether an unclean election among several replicas is left to the comparison of their reports, because a lost log may be
     /// more advanced than the intact ones.
     pub(super) awaits_reports: bool,
+    pub(super) hand_over: Option<HandOver>,
+    /// See [`needs_hand_over`].
+    needs_hand_over: bool,
+    /// See [`Self::cancel_hand_over`].
+    is_hand_over_cancelled: bool,
     elr: Vec<BrokerId>,
     is_unclean: bool,
 }
@@ -110,15 +119,32 @@ impl<'a> PartitionChange<'a> {
             skips_replicas: false,
             awaits_reports: partition.has_lost_candidate(),
             may_remove_replicas: topic.bucket_state(key.partition).is_none_or(|state| !state.phase.is_switching_off()),
+            hand_over: partition.hand_over.as_deref().cloned(),
+            needs_hand_over: needs_hand_over(topic, key, partition),
+            is_hand_over_cancelled: false,
             is_unclean: false,
         }
+    }
+
+    /// Makes the preferred replica the leader if it is eligible: by a hand-over if the partition needs one, otherwise at once.
+    pub(super) fn prefer_first_replica(&mut self) {
+        if self.needs_hand_over {
+            self.hand_over.get_or_insert_with(|| HandOver { successors: vec![self.replicas[0]], is_required: false });
+        } else {
+            self.election = Election::Preferred;
+        }
+    }
+
+    /// Ends the requested hand-over. A reassignment that needs one does not request the next one with this change.
+    pub(super) fn cancel_hand_over(&mut self) {
+        (self.hand_over, self.is_hand_over_cancelled) = (None, true);
     }
 
     /// Returns the record of the next state; `None` if nothing changes. `may_lead` tells which brokers are active.
     pub(super) fn build(mut self, may_lead: impl Fn(BrokerId) -> bool) -> Option<Record> {
         let old = self.partition;
         self.isr.retain(|broker| Some(*broker) != self.maybe_incomplete && Some(*broker) != self.lost_log);
-        self.complete_reassignment();
+        let awaits_hand_over = self.complete_reassignment(&may_lead);
         self.update_elr();
         let mut lost_logs = self.lost_logs();
         let leader = self.elect(&may_lead, &lost_logs);
@@ -126,6 +152,7 @@ impl<'a> PartitionChange<'a> {
         lost_logs.retain(|broker| !self.isr.contains(broker));
         self.update_last_known_isr();
         self.drop_settled_doubts();
+        self.update_hand_over(leader, awaits_hand_over);
         let removes_replica = old.replicas.iter().any(|broker| !self.replicas.contains(broker));
         let mut raises_epoch = leader != old.leader || removes_replica || self.restarts_epoch;
         if self.settings.planted.has(PlantedBug::LeaderEpochNotRaised) {
@@ -138,6 +165,7 @@ impl<'a> PartitionChange<'a> {
             && same_members(&self.adding, &old.adding)
             && same_members(&self.removing, &old.removing)
             && self.recovering == old.recovering
+            && self.hand_over.as_ref() == old.hand_over.as_deref()
             && same_members(&lost_logs, &old.lost_logs)
             && self.last_known_isr == old.last_known_isr
             && self.doubted.len() == old.doubted.len()
@@ -165,6 +193,8 @@ impl<'a> PartitionChange<'a> {
             doubted: self.doubted.iter().map(doubted_record).collect(),
             unclean_epoch: Some(unclean_epoch).filter(|epoch| *epoch != leader_epoch),
             leader_since: None,
+            successors: self.hand_over.as_ref().map_or_else(Vec::new, |hand_over| ids(&hand_over.successors)),
+            is_hand_over_required: self.hand_over.as_ref().is_some_and(|hand_over| hand_over.is_required),
         };
         Some(record.into())
     }
@@ -175,9 +205,11 @@ impl<'a> PartitionChange<'a> {
 
     /// Completes a reassignment when all added replicas are in sync and a remaining replica is too. If the number of
     /// replicas falls, all remaining replicas must be in sync, so that the ISR does not shrink without need.
-    fn complete_reassignment(&mut self) {
+    ///
+    /// Returns true if the reassignment stays in progress only because the leader has to hand over first.
+    fn complete_reassignment(&mut self, may_lead: &impl Fn(BrokerId) -> bool) -> bool {
         if self.adding.is_empty() && self.removing.is_empty() {
-            return;
+            return false;
         }
         let stays = |broker: &BrokerId| !self.removing.contains(broker);
         let isr: Vec<BrokerId> = self.isr.iter().copied().filter(stays).collect();
@@ -189,12 +221,34 @@ impl<'a> PartitionChange<'a> {
             && (self.adding.len() >= self.removing.len() || in_sync(&replicas));
         let complete =
             complete || (self.settings.planted.has(PlantedBug::ReassignmentCompletedEarly) && !replicas.is_empty());
+        let leader =
+            if let Election::Successor(successor) = self.election { Some(successor) } else { self.partition.leader };
+        let removes_leader =
+            leader.is_some_and(|leader| !stays(&leader) && self.isr.contains(&leader) && may_lead(leader));
+        if complete && removes_leader && self.needs_hand_over && !isr.is_empty() {
+            return true;
+        }
         if complete {
             self.isr = isr;
             self.replicas = replicas;
             self.adding.clear();
             self.removing.clear();
         }
+        false
+    }
+
+    fn update_hand_over(&mut self, leader: Option<BrokerId>, reassignment_awaits_it: bool) {
+        let is_follower = |broker: &BrokerId| self.isr.contains(broker) && Some(*broker) != leader;
+        let mut hand_over = self.hand_over.take().filter(|_| leader == self.partition.leader);
+        if let Some(hand_over) = &mut hand_over {
+            hand_over.successors.retain(is_follower);
+        }
+        hand_over.take_if(|hand_over| hand_over.successors.is_empty());
+        if hand_over.is_none() && reassignment_awaits_it && !self.is_hand_over_cancelled {
+            let remaining = self.replicas.iter().copied().filter(|broker| !self.removing.contains(broker));
+            hand_over = Some(HandOver { successors: remaining.filter(is_follower).collect(), is_required: false });
+        }
+        self.hand_over = hand_over;
     }
 
     fn update_elr(&mut self) {
@@ -283,7 +337,11 @@ impl<'a> PartitionChange<'a> {
         let eligible = |broker: &BrokerId| {
             (self.isr.contains(broker) && may_lead(*broker)) || (is_in_elr(broker) && !self.is_doubted(*broker))
         };
-        let preferred = Some(self.replicas[0]).filter(|_| self.election == Election::Preferred);
+        let preferred = match self.election {
+            Election::Preferred => Some(self.replicas[0]),
+            Election::Successor(successor) => Some(successor),
+            _ => None,
+        };
         let order = preferred.into_iter().chain(self.partition.leader).chain(self.replicas.iter().copied());
         // An unclean election does not wait for the comparison of the logs, and an unconfirmed replica is its best choice.
         let unconfirmed =
@@ -311,6 +369,13 @@ impl<'a> PartitionChange<'a> {
             active().find(|broker| is_most_advanced(broker) || (is_sole && is_intact(broker)))
         }
     }
+}
+
+/// Whether a planned change of leader needs the current leader's help. It does not while the replicas download a backup,
+/// because none of them accepts writes.
+pub(super) fn needs_hand_over(topic: &TopicImage, key: TopicIdPartition, partition: &PartitionImage) -> bool {
+    let is_downloading = topic.bucket_state(key.partition).is_some_and(|state| state.phase == BackupPhase::Restoring);
+    partition.leader.is_some() && !is_downloading
 }
 
 /// The record that moves a partition to a leader epoch far above its own and above `seen`, which lost metadata has used.

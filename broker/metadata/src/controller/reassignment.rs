@@ -5,6 +5,9 @@
 //! reassignment completes with the ISR change that adds the last new replica ([`PartitionChange`]). Cancelling it
 //! restores the original replicas by dropping the added ones. A new target replaces the target of a reassignment in
 //! progress. Throttles are ordinary settings, which are changed with [`AlterSettings`](super::AlterSettings).
+//!
+//! A leader hands over before its replica is removed. If an added replica leads, a request that drops it therefore only starts
+//! that hand-over, and has to be repeated afterwards ([`ReassignmentError::HandingOver`]).
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -16,7 +19,7 @@ use super::capacity::{CapacityError, Headroom};
 use super::partition_change::{Election, PartitionChange};
 use super::partition_updates::{MAX_CHANGES, is_active};
 use super::refill::{Permission, with_refill};
-use super::{ControllerSettings, Decision, MAX_RECORDS_BYTES, PlantedBug, manual_assignment};
+use super::{ControllerSettings, Decision, MAX_RECORDS_BYTES, PlantedBug, hand_over, manual_assignment};
 use crate::{Image, PartitionImage, Record, TopicImage};
 
 /// The requested reassignment of one partition.
@@ -68,6 +71,9 @@ pub enum ReassignmentError {
     /// More partitions than one request may change (`INVALID_REQUEST`, 42).
     #[error("more than {MAX_CHANGES} partitions, or records of more than {MAX_RECORDS_BYTES} bytes, in one request")]
     TooMany,
+    /// The request drops an added replica that leads, so it has started a hand-over (`REQUEST_TIMED_OUT`, 7).
+    #[error("the request removes the leader, which has not handed the partition over yet; repeat the request")]
+    HandingOver,
     /// A broker cannot take another replica (`POLICY_VIOLATION`, 44).
     #[error(transparent)]
     Capacity(#[from] CapacityError),
@@ -96,6 +102,11 @@ pub(super) fn decide(
                 return Err(ReassignmentError::TooMany);
             }
             let record = alter(image, settings, request, command.allow_replication_factor_change)?;
+            let first = record.as_ref().and_then(|record| hand_over::before_removal(image, settings, record));
+            let (record, outcome) = match first {
+                Some(change) => (change.build(|broker| is_active(image, broker)), Err(ReassignmentError::HandingOver)),
+                None => (record, Ok(())),
+            };
             let new = record.map_or_else(Vec::new, |record| with_refill(image, settings, record, Permission::Setting));
             let bytes = new.iter().map(Record::encoded_len).sum();
             let rest = bytes_left.checked_sub(bytes).ok_or(ReassignmentError::TooMany)?;
@@ -103,7 +114,7 @@ pub(super) fn decide(
             headroom.take_for_topics(&new[new.len().saturating_sub(1)..])?;
             bytes_left = rest;
             records.extend(new);
-            Ok(())
+            outcome
         })
         .collect();
     Decision { records, reply }
@@ -197,6 +208,10 @@ fn finish(
         let reason = "only replicas that the reassignment adds are in sync: removing them would need an unclean \
                       leader election, which the topic does not allow";
         return Err(ReassignmentError::InvalidAssignment(reason.to_owned()));
+    }
+    if change.replicas != partition.replicas || change.removing != partition.removing {
+        // The successors were chosen for the previous assignment.
+        change.hand_over.take_if(|hand_over| !hand_over.is_required);
     }
     let replicas = &change.replicas;
     change.isr.retain(|broker| replicas.contains(broker));

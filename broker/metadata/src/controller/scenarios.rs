@@ -8,6 +8,7 @@ mod balancing;
 mod capacity;
 mod cordoning;
 mod elections;
+mod hand_over;
 mod internal_topics;
 mod may_stop;
 mod older_copies;
@@ -137,7 +138,7 @@ impl Cluster {
     }
 
     /// The first partition of a topic as `replicas | leader @ leader epoch . partition epoch | isr | elr`, followed
-    /// by reassignment, `recovering` and lost logs, if any.
+    /// by reassignment, successors, `recovering` and lost logs, if any.
     pub(super) fn show(&self, name: &str) -> String {
         show(self.partition(name, 0))
     }
@@ -162,7 +163,29 @@ impl Cluster {
                 })
                 .collect(),
             recovering: false,
+            hand_over: None,
         }
+    }
+
+    /// The leader of a topic's first partition responds to the requested hand-over.
+    pub(super) fn respond(
+        &mut self,
+        name: &str,
+        response: ProposedHandOver,
+    ) -> Result<AlteredPartition, AlterPartitionError> {
+        let partition = self.partition(name, 0);
+        let isr: Vec<i32> = partition.isr.iter().map(|broker| broker.0).collect();
+        let proposal = ProposedPartition { hand_over: Some(response), ..self.proposal(name, &isr) };
+        self.propose_this(partition.leader.expect("a leader").0, proposal)
+    }
+
+    /// The leader of a topic's first partition hands over to the first successor.
+    pub(super) fn hand_over(&mut self, name: &str) {
+        let successor = self.partition(name, 0).hand_over.as_ref().expect("a request").successors[0];
+        assert_eq!(
+            self.respond(name, ProposedHandOver::Complete(successor)),
+            Err(AlterPartitionError::NewLeaderElected)
+        );
     }
 
     pub(super) fn propose_this(
@@ -261,6 +284,13 @@ pub(super) fn show(partition: &PartitionImage) -> String {
     if partition.is_reassigning() {
         parts.push(format!("+{} -{}", ids(&partition.adding), ids(&partition.removing)));
     }
+    if let Some(hand_over) = &partition.hand_over {
+        parts.push(format!(
+            "{} {}",
+            if hand_over.is_required { "required to" } else { "to" },
+            ids(&hand_over.successors)
+        ));
+    }
     if partition.recovering {
         parts.push("recovering".to_owned());
     }
@@ -309,6 +339,7 @@ pub(super) fn check(image: &Image) -> Result<(), String> {
         image.reassigning_partitions().map(|found| found.0).collect(),
         &PartitionImage::is_reassigning,
     )?;
+    same("hand-overs", image.partitions_in_hand_over().map(|found| found.0).collect(), &|p| p.hand_over.is_some())?;
     for id in (0..8).map(BrokerId) {
         same("replicas", image.partitions_on(id).map(|found| found.0).collect(), &|p| p.replicas.contains(&id))?;
         if image.replica_count(id) != image.partitions_on(id).count() {

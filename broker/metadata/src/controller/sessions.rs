@@ -23,7 +23,7 @@ use thiserror::Error;
 
 use super::{
     AlterPartition, AlterPartitionRefusal, BrokerState, BrokerStateReason, ChangeBrokerState, Heartbeat, MonotonicMs,
-    RegisterBroker, RegisterBrokerError,
+    RegisterBroker, RegisterBrokerError, hand_over,
 };
 use crate::{BrokerImage, Image};
 
@@ -34,6 +34,10 @@ pub const SESSION_TIMEOUT_MS: i64 = 6000;
 /// A broker is fenced if it lacks committed metadata for this many session timeouts. With the default that is 12 s,
 /// in which the largest batch (16 MiB) arrives at 11 Mbit/s.
 const MAX_METADATA_LAG_SESSIONS: i64 = 2;
+
+/// How long a stopping broker may take to hand over its partitions, which is enough for 100,000 of them. The controller then elects
+/// leaders for the rest. The broker itself stops after 20 s, so the other brokers still have time to apply the new leaders.
+const STOP_HAND_OVER_TIMEOUT_MS: i64 = 15_000;
 
 /// The reply to a heartbeat. It is sent once the state change that the heartbeat caused, if any, is committed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -59,6 +63,8 @@ pub struct BrokerStateChange {
 pub struct HeartbeatOutcome {
     /// The state change to decide first.
     pub change: Option<BrokerStateChange>,
+    /// Whether the broker is stopping, and has to be asked now to hand over its partitions.
+    pub starts_hand_overs: bool,
     /// The reply to send afterwards.
     pub reply: HeartbeatReply,
 }
@@ -111,6 +117,8 @@ struct Session {
     replaced: bool,
     /// The highest sequence of an `AlterPartition` request.
     last_proposal: Option<u64>,
+    /// When the broker first asked to stop while it led partitions.
+    stopping_since: Option<MonotonicMs>,
 }
 
 impl Session {
@@ -154,6 +162,7 @@ impl BrokerSessions {
                 silent: false,
                 replaced: false,
                 last_proposal: None,
+                stopping_since: None,
             });
         }
     }
@@ -257,9 +266,17 @@ impl BrokerSessions {
         if session.replaced {
             return Err(StaleHeartbeat(id, epoch));
         }
+        if heartbeat.wants_shutdown && image.leadership_count(id) > 0 {
+            session.stopping_since.get_or_insert(now);
+        }
         self.touch(heartbeat, now);
         let caught_up = heartbeat.metadata_end > broker.registered_at;
-        let next = self.next_state(image, broker, heartbeat, caught_up);
+        let is_handing_over = !heartbeat.wants_fence && self.is_handing_over(image, broker, now);
+        let next = if is_handing_over {
+            NextState { change: None, may_stop: false }
+        } else {
+            self.next_state(image, broker, heartbeat, caught_up)
+        };
         let reply = HeartbeatReply {
             caught_up,
             fenced: match next.change {
@@ -270,7 +287,24 @@ impl BrokerSessions {
             may_stop: next.may_stop,
         };
         let change = next.change.map(|(state, reason)| state_change(broker, state, false, reason));
-        Ok(HeartbeatOutcome { change, reply })
+        let starts_hand_overs = is_handing_over && self.first_stopping_broker(image) == Some(id);
+        Ok(HeartbeatOutcome { change, starts_hand_overs, reply })
+    }
+
+    /// Whether a stopping broker stays active for now, so that its followers can catch up before they take over.
+    fn is_handing_over(&self, image: &Image, broker: &BrokerImage, now: MonotonicMs) -> bool {
+        let has_time = |session: &Session| {
+            session.metadata != MetadataState::Stalled
+                && session.stopping_since.is_some_and(|since| now - since < STOP_HAND_OVER_TIMEOUT_MS)
+        };
+        self.by_broker.get(&broker.id).is_some_and(has_time) && hand_over::is_due_before_stop(image, broker.id)
+    }
+
+    /// Stopping brokers hand over one after another, or they would pass partitions back and forth.
+    fn first_stopping_broker(&self, image: &Image) -> Option<BrokerId> {
+        let active = image.brokers().filter(|broker| broker.is_active());
+        let stopping = active.filter_map(|broker| Some((self.by_broker.get(&broker.id)?.stopping_since?, broker.id)));
+        stopping.min().map(|(_, id)| id)
     }
 
     /// Checks the order of a broker's `AlterPartition` requests: each must have a higher sequence than all before it.
@@ -385,11 +419,13 @@ impl BrokerSessions {
         if let Some(began_at) = broker.shutting_down_at {
             return if !leads && self.has_propagated(image, began_at) { fence_and_stop } else { stay };
         }
+        // After hand-overs too, the broker must stay until the others can tell clients the new leaders.
+        let has_led = self.by_broker.get(&broker.id).is_some_and(|session| session.stopping_since.is_some());
         match (heartbeat.wants_fence, heartbeat.wants_shutdown) {
             (true, may_stop) => {
                 NextState { change: Some((BrokerState::Fenced, BrokerStateReason::CannotServe)), may_stop }
             }
-            (false, true) if leads => NextState {
+            (false, true) if has_led => NextState {
                 change: Some((BrokerState::ShuttingDown, BrokerStateReason::ControlledShutdown)),
                 may_stop: false,
             },

@@ -16,7 +16,7 @@ use uuid::Uuid;
 use super::size::{PARTITION_BYTES, SizeChange, topic_size};
 use super::{
     BrokerCapacity, BrokerImage, BrokerSettingsScope, ControllerImage, Doubt, Endpoint, FLUSH_EACH, FLUSH_MESSAGES,
-    Image, LastKnownReplica, PartitionImage, TopicImage,
+    HandOver, Image, LastKnownReplica, PartitionImage, TopicImage,
 };
 use crate::SUPPORTED_FEATURE_LEVEL;
 use crate::records::{
@@ -356,6 +356,10 @@ impl Image {
             doubted: record.doubted.iter().map(doubted).collect(),
             unclean_epoch: record.unclean_epoch.unwrap_or(record.leader_epoch),
             leader_since: leader_since.unwrap_or(record.leader_epoch),
+            hand_over: (!record.successors.is_empty()).then(|| {
+                let successors = record.successors.iter().copied().map(BrokerId).collect();
+                Box::new(HandOver { successors, is_required: record.is_hand_over_required })
+            }),
             unknown: unknown.clone(),
         });
         partition
@@ -452,6 +456,13 @@ impl PartitionImage {
                 "the ELR is not a subset of the replicas outside the ISR",
             ),
             (self.leader.is_none_or(|leader| self.isr.contains(&leader)), "the leader is not in the ISR"),
+            (
+                self.hand_over.as_ref().is_none_or(|hand_over| {
+                    distinct_among(&hand_over.successors, &self.isr)
+                        && self.leader.is_some_and(|leader| !hand_over.successors.contains(&leader))
+                }),
+                "a successor is not an in-sync follower",
+            ),
             (
                 distinct_among(&self.adding, all) && distinct_among(&self.removing, all),
                 "a broker without a replica is being added or removed",

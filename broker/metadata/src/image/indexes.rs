@@ -25,6 +25,7 @@ pub(super) struct Indexes {
     leaderless: RedBlackTreeSetSync<TopicIdPartition>,
     unbalanced: RedBlackTreeSetSync<TopicIdPartition>,
     reassigning: RedBlackTreeSetSync<TopicIdPartition>,
+    in_hand_over: RedBlackTreeSetSync<TopicIdPartition>,
 }
 
 impl Indexes {
@@ -60,6 +61,7 @@ impl Indexes {
         update_set(|indexes| &mut indexes.leaderless, |partition| partition.leader.is_none());
         update_set(|indexes| &mut indexes.unbalanced, |partition| !partition.has_preferred_leader());
         update_set(|indexes| &mut indexes.reassigning, PartitionImage::is_reassigning);
+        update_set(|indexes| &mut indexes.in_hand_over, |partition| partition.hand_over.is_some());
     }
 
     pub(super) fn assigned(&self, broker: BrokerId) -> impl Iterator<Item = TopicIdPartition> {
@@ -88,6 +90,10 @@ impl Indexes {
 
     pub(super) fn reassigning(&self) -> &RedBlackTreeSetSync<TopicIdPartition> {
         &self.reassigning
+    }
+
+    pub(super) fn in_hand_over(&self) -> &RedBlackTreeSetSync<TopicIdPartition> {
+        &self.in_hand_over
     }
 
     fn assign(&mut self, broker: BrokerId, key: TopicIdPartition) {

@@ -204,6 +204,8 @@ pub(crate) fn partition_record(topic_id: &Bytes, partition: i32, image: &Partiti
         doubted: image.doubted.iter().map(doubted_record).collect(),
         unclean_epoch: Some(image.unclean_epoch).filter(|epoch| *epoch != image.leader_epoch),
         leader_since: Some(image.leader_since).filter(|epoch| *epoch != image.leader_epoch),
+        successors: image.hand_over.as_ref().map_or_else(Vec::new, |hand_over| ids(&hand_over.successors)),
+        is_hand_over_required: image.hand_over.as_ref().is_some_and(|hand_over| hand_over.is_required),
     });
     Record { unknown: image.unknown.clone(), ..record }
 }

@@ -354,6 +354,8 @@ fn record() -> impl Strategy<Value = Record> {
                         .collect(),
                     unclean_epoch: (bits & 2 == 0).then_some(epoch / 2),
                     leader_since: (bits & 4 == 0).then_some(epoch / 3),
+                    successors: isr.iter().copied().skip(2).collect(),
+                    is_hand_over_required: isr.len() > 3,
                     leader_epoch: epoch,
                     partition_epoch: epoch,
                     isr,

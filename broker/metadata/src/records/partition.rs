@@ -55,6 +55,12 @@ pub struct PartitionRecord {
     /// record of a partition needs it, as in a snapshot, since the image derives it from the later records.
     #[prost(int32, optional, tag = "16")]
     pub leader_since: Option<i32>,
+    /// Broker ids of the in-sync replicas to which the leader is asked to hand the partition over, the best one first.
+    #[prost(int32, repeated, tag = "17")]
+    pub successors: Vec<i32>,
+    /// Whether that hand-over has to happen even if no successor catches up.
+    #[prost(bool, tag = "18")]
+    pub is_hand_over_required: bool,
 }
 
 /// A replica whose volume is, or may be, an older copy.

@@ -66,6 +66,8 @@ fn one_of_each() -> Vec<Record> {
             doubted: vec![DoubtedReplicaRecord { broker_id: 2, unconfirmed_since: Some(98) }],
             unclean_epoch: Some(0),
             leader_since: Some(3),
+            successors: vec![2],
+            is_hand_over_required: true,
         }
         .into(),
         RemoveTopicRecord { id: id(3) }.into(),

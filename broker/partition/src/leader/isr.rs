@@ -42,6 +42,17 @@ pub struct IsrChange {
     /// attempt below n may take effect. Either attempts reach the controller in order, or the controller stores the
     /// refused attempt until the partition epoch rises and refuses lower ones.
     pub attempt: u32,
+    /// The response to a requested hand-over. The ISR stays as it is then.
+    pub hand_over: Option<HandOverProposal>,
+}
+
+/// The leader's response to a requested hand-over.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
+pub enum HandOverProposal {
+    /// This replica is to lead.
+    Complete(BrokerId),
+    /// The leader stays.
+    Cancel,
 }
 
 /// Outcome of a proposed change, by the error code in the response. A committed change takes effect only with the
@@ -118,7 +129,7 @@ impl Leader {
             return None;
         }
         let in_sync = self.leadership.in_sync.iter().copied().chain([broker]).collect();
-        Some(self.propose(in_sync, Some(broker), Vec::new(), planted))
+        Some(self.propose(in_sync, Some(broker), Vec::new(), None, planted))
     }
 
     /// Proposes that members leave that are not caught up within the lag time. `None` while another change is in
@@ -138,7 +149,12 @@ impl Leader {
         if leaving.is_empty() {
             return None;
         }
-        Some(self.propose(staying, None, leaving, planted))
+        Some(self.propose(staying, None, leaving, None, planted))
+    }
+
+    /// Proposes the end of the requested hand-over. Requires that no other change is in flight.
+    pub(super) fn propose_hand_over(&mut self, proposal: HandOverProposal, planted: Planted) -> IsrChange {
+        self.propose(self.leadership.in_sync.clone(), None, Vec::new(), Some(proposal), planted)
     }
 
     fn propose(
@@ -146,6 +162,7 @@ impl Leader {
         mut in_sync: Vec<BrokerId>,
         joining: Option<BrokerId>,
         leaving: Vec<BrokerId>,
+        hand_over: Option<HandOverProposal>,
         planted: Planted,
     ) -> IsrChange {
         let local = self.local;
@@ -160,6 +177,7 @@ impl Leader {
             partition_epoch: self.leadership.partition_epoch,
             in_sync: in_sync.into_iter().map(member).collect(),
             attempt: self.next_attempt(),
+            hand_over,
         };
         self.pending = Some(Box::new(PendingChange { change: change.clone(), joining, leaving }));
         change

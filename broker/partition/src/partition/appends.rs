@@ -214,10 +214,10 @@ impl Partition {
         !self.queue.is_empty() || self.writing_bytes > 0
     }
 
-    /// The job that writes all queued batches. `None` if there are none, or if a job has the log: its completion is the
-    /// time to call this again.
+    /// The job that writes all queued batches. `None` if there are none, if a job has the log, or during the pause of a
+    /// hand-over. The end of that job or hand-over is the time to call this again.
     pub fn next_write(&mut self) -> Option<WriteJob> {
-        if self.queue.is_empty() {
+        if self.queue.is_empty() || self.is_paused() {
             return None;
         }
         let log = self.log.take()?;
@@ -292,6 +292,7 @@ impl Partition {
         for (batch, error) in overtaking {
             report(batch, Err(error));
         }
+        self.advance_hand_over(&mut effects);
         (outcomes, effects)
     }
 
@@ -335,6 +336,9 @@ impl Partition {
         now_ms: Timestamp,
     ) -> Result<(LogAppendInfo, Vec<PartitionEffect>), AppendError> {
         self.check_append(acks, expected_epoch)?;
+        if self.is_paused() {
+            return Err(LeadershipError::NotLeader.into());
+        }
         let arrival = self.refusals.arrival();
         self.queue.push(QueuedBatch {
             token: WaitToken(u64::MAX),
@@ -357,6 +361,10 @@ impl Partition {
             // The client retries, and the checkpoint is being written.
             return Err(LeadershipError::NotLeader.into());
         }
+        // A coordinator's batches go on waiting, since it would stop for the rest of its leader epoch after this error.
+        if expected_epoch.is_none() && leader.is_pause_overdue(self.now) {
+            return Err(LeadershipError::NotLeader.into());
+        }
         let (in_sync, required) =
             (leader.leadership.in_sync.len(), leader.min_in_sync(self.settings.min_insync_replicas));
         if acks == Acks::All && in_sync < required {
@@ -370,6 +378,13 @@ impl Partition {
         let unconfirmed: Vec<_> = self.transactions.take_batches().collect();
         let queued = std::mem::take(&mut self.queue).into_iter().chain(unconfirmed);
         self.refuse(queued.map(|queued| queued.request()), outcome, effects);
+    }
+
+    /// Refuses the queued batches of clients, although the leader epoch may go on.
+    pub(super) fn refuse_batches_of_clients(&mut self, effects: &mut Vec<PartitionEffect>) {
+        let of_clients = self.queue.extract_if(.., |queued| matches!(queued.batch.origin(), BatchOrigin::Client(_)));
+        let refused: Vec<_> = of_clients.map(|queued| queued.request()).collect();
+        self.refuse(refused, ProduceOutcome::NotLeader, effects);
     }
 
     fn refuse(

@@ -8,10 +8,9 @@ use super::{FollowerJob, Partition, Role, WriteJob};
 use crate::Log;
 use crate::brokers::LocalBroker;
 use crate::follower::{FetchPlan, FollowerStep};
-use crate::waits::Waits;
 
 impl Partition {
-    /// A copy with another log and without waiting requests.
+    /// A copy with another log.
     pub(crate) fn fork(&self, local: LocalBroker, log: Log) -> Self {
         let role = match &self.role {
             Role::Idle => Role::Idle,
@@ -39,7 +38,7 @@ impl Partition {
             download: self.download,
             refill_epoch: self.refill_epoch,
             has_head_epochs: self.has_head_epochs,
-            waits: Waits::default(),
+            waits: self.waits.clone(),
             closed: self.closed,
             settings: self.settings,
             epochs: self.epochs,

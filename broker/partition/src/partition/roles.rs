@@ -122,16 +122,20 @@ impl Partition {
             %topic, partition, log_end = self.log.log_end_offset(), tiered_end = self.tiered_end(),
             "the elected replica lacks records or state of the tiered partition; it leads once its log is restored"
         );
-        (self.role, self.epochs) = (Role::Elected(elected), epochs);
-        Ok(self.wake_all(ProduceOutcome::NotLeader))
+        self.epochs = epochs;
+        Ok(self.leave_role(Role::Elected(elected), ProduceOutcome::NotLeader))
     }
 
     /// Starts or updates the leadership of a replica whose log is fit for it.
     pub(super) fn lead(&mut self, leadership: Leadership) -> Result<Vec<PartitionEffect>, LogError> {
         let epochs = (leadership.leader_epoch, leadership.partition_epoch);
-        let mut effects = Vec::new();
+        let (mut effects, mut previous_request) = (Vec::new(), None);
+        if epochs.0 != self.epochs.0 {
+            effects.extend(self.end_hand_over(false));
+        }
         match &mut self.role {
             Role::Leader(leader) if leader.leadership.leader_epoch == leadership.leader_epoch => {
+                previous_request = leader.leadership.hand_over.take();
                 leader.update(leadership, self.now);
             }
             role => {
@@ -170,6 +174,7 @@ impl Partition {
         if self.checkpoint_due {
             effects.push(PartitionEffect::Checkpoint);
         }
+        self.follow_hand_over_request(previous_request.as_deref(), &mut effects);
         effects.extend(self.advance_high_watermark());
         Ok(effects)
     }
@@ -188,6 +193,7 @@ impl Partition {
         }
         let same_epoch = following.leader_epoch == self.epochs.0;
         self.epochs = epochs;
+        let ended = self.end_hand_over(true);
         match &mut self.role {
             Role::Follower(follower) if same_epoch => {
                 follower.following = following;
@@ -201,14 +207,23 @@ impl Partition {
             self.truncate_to_high_watermark();
         }
         let mut effects = self.wake_all(ProduceOutcome::NotLeader);
+        effects.extend(ended);
         effects.extend(self.advance_high_watermark());
         effects
     }
 
     /// The partition has no leader. Wakes all waiting requests.
     pub fn become_leaderless(&mut self) -> Vec<PartitionEffect> {
-        self.role = Role::Idle;
-        self.wake_all(ProduceOutcome::NotLeader)
+        self.leave_role(Role::Idle, ProduceOutcome::NotLeader)
+    }
+
+    /// Takes a role that serves no requests, and wakes those that wait.
+    fn leave_role(&mut self, next: Role, outcome: ProduceOutcome) -> Vec<PartitionEffect> {
+        let ended = self.end_hand_over(true);
+        self.role = next;
+        let mut effects = self.wake_all(outcome);
+        effects.extend(ended);
+        effects
     }
 
     /// Closes the replica, because the topic was deleted or the broker stops. Wakes all waiting requests; later
@@ -237,13 +252,11 @@ impl Partition {
     }
 
     pub(super) fn close_with(&mut self, outcome: ProduceOutcome) -> Vec<PartitionEffect> {
-        self.role = Role::Idle;
         self.closed = Some(outcome);
-        if self.planted.has(PlantedBug::ViewOutlivesReplica) {
-            return self.wake_all(outcome);
+        if !self.planted.has(PlantedBug::ViewOutlivesReplica) {
+            self.reader.close();
         }
-        self.reader.close();
-        self.wake_all(outcome)
+        self.leave_role(Role::Idle, outcome)
     }
 
     /// Whether [`Self::tick`] may have an effect, now or later, without another change of the replica. A caller that leaves
@@ -257,7 +270,7 @@ impl Partition {
                 || self.waits.has_deletions()
                 || self.is_flush_due()
         };
-        self.refusals.has_batches() || self.leader_state().is_some_and(has_work)
+        self.refusals.has_batches() || self.is_handing_over() || self.leader_state().is_some_and(has_work)
     }
 
     /// Sets the time for calls that bring none, and forgets refusals that have expired.

@@ -8,22 +8,52 @@ use odradek_model::BrokerId;
 
 use super::cluster::{Action, Budget, Setup};
 use super::search::{SearchResult, search_all, walk};
-use crate::PlantedBug;
+use crate::{Acks, PlantedBug};
 
 fn bound(name: &str, default: usize) -> usize {
     std::env::var(name).ok().map_or(default, |value| value.parse().expect("a number"))
 }
 
 fn setup(in_sync: &[i32], min_in_sync: i32, budget: Budget) -> Setup {
-    Setup { in_sync: in_sync.to_vec(), min_in_sync, budget, bug: None, controller_remembers_refusals: true }
+    Setup {
+        in_sync: in_sync.to_vec(),
+        min_in_sync,
+        acks: Acks::Leader,
+        budget,
+        bug: None,
+        controller_remembers_refusals: true,
+    }
 }
 
 /// A little of everything.
-const MIXED: Budget =
-    Budget { appends: 3, kills: 1, power_losses: 1, fences: 1, moves: 1, lags: 1, faults: 1, slow_writes: 0 };
+const MIXED: Budget = Budget {
+    appends: 3,
+    kills: 1,
+    power_losses: 1,
+    fences: 1,
+    moves: 1,
+    lags: 1,
+    faults: 1,
+    slow_writes: 0,
+    hand_overs: 0,
+    timeouts: 0,
+};
 /// Much of everything, for long histories.
-const ROUGH: Budget =
-    Budget { appends: 8, kills: 4, power_losses: 1, fences: 3, moves: 3, lags: 3, faults: 5, slow_writes: 6 };
+const ROUGH: Budget = Budget {
+    appends: 8,
+    kills: 4,
+    power_losses: 1,
+    fences: 3,
+    moves: 3,
+    lags: 3,
+    faults: 5,
+    slow_writes: 6,
+    hand_overs: 0,
+    timeouts: 0,
+};
+/// Many hand-overs, and few enough failures that most of them end as planned.
+const PLANNED: Budget =
+    Budget { appends: 12, kills: 1, fences: 1, moves: 0, lags: 1, hand_overs: 4, timeouts: 3, ..ROUGH };
 
 fn report(name: &str, result: &SearchResult) {
     let SearchResult { states, steps, complete, .. } = result;
@@ -102,6 +132,32 @@ fn no_long_history_loses_or_hides_committed_records_and_the_cluster_recovers() {
     }
 }
 
+#[test]
+fn no_hand_over_loses_or_repeats_records_of_producers_without_idempotence() {
+    let (all, two, leader, successor) = (&[0, 1, 2][..], &[0, 1][..], BrokerId(0), BrokerId(1));
+    let none = Budget { hand_overs: 1, ..Budget::default() };
+    let requested = [Action::Append(leader), Action::RequestHandOver(successor), Action::ApplyMetadata(leader)];
+    let round = [Action::SendFetch(successor), Action::ServeFetch(successor), Action::DeliverResponse(successor)];
+    // The next fetch of the successor starts the pause.
+    let caught_up = [&requested[..], &round, &round[..1]].concat();
+    for acks in [Acks::Leader, Acks::All] {
+        for (name, in_sync, budget, prefix) in [
+            ("hand-over", all, Budget { appends: 2, ..none }, &requested[..]),
+            ("hand-over, slow writes", two, Budget { appends: 3, slow_writes: 1, ..none }, &caught_up),
+            ("hand-over, faults", two, Budget { appends: 2, faults: 1, timeouts: 1, ..none }, &caught_up),
+            ("hand-over, death", two, Budget { appends: 2, kills: 1, ..none }, &caught_up),
+        ] {
+            search(name, &Setup { acks, ..setup(in_sync, 2, budget) }, prefix, mixed_length() + 2);
+        }
+        for in_sync in [all, two] {
+            let setup = Setup { acks, ..setup(in_sync, 2, PLANNED) };
+            for seed in 0..bound("ODRADEK_REPLICATION_WALKS", 1_000) as u64 {
+                report(&format!("hand-overs among {in_sync:?} with {acks:?}"), &walk(&setup, &[], seed, 120));
+            }
+        }
+    }
+}
+
 /// The first seed whose history violates a property, and the violation.
 fn find(bug: Option<PlantedBug>, setup: &Setup, prefix: &[Action], walks: u64) -> (u64, String) {
     let setup = Setup { bug, ..setup.clone() };
@@ -128,6 +184,8 @@ fn every_planted_bug_is_found() {
             Action::MoveLeader(leader),
         ]);
     }
+    let planned = setup(&[0, 1, 2], 2, PLANNED);
+    let planned_with_acks_all = Setup { acks: Acks::All, ..planned.clone() };
     for (bug, setup, prefix) in [
         (PlantedBug::HighWatermarkFromCommittedIsr, &rough, &[][..]),
         (PlantedBug::ShrinkBeforeCommit, &rough, &[]),
@@ -142,6 +200,9 @@ fn every_planted_bug_is_found() {
         (PlantedBug::RepeatedMetadataSettles, &rough, &[]),
         (PlantedBug::UnknownOutcomeReverted, &rough, &[]),
         (PlantedBug::ReadQuorumOfOne, &single, &[]),
+        (PlantedBug::HandOverWithoutWaiting, &planned, &[]),
+        (PlantedBug::HandOverBeforeResponses, &planned_with_acks_all, &[]),
+        (PlantedBug::AppendsResumedTooEarly, &planned, &[]),
     ] {
         let (seed, what) = find(Some(bug), setup, prefix, 20_000);
         // The same history without the bug violates nothing.

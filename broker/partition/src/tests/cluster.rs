@@ -5,6 +5,7 @@
 //! still producing every order of events.
 
 mod fingerprint;
+mod hand_over;
 
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -12,6 +13,7 @@ use std::sync::{Arc, Mutex};
 
 use odradek_model::{BrokerEpoch, BrokerId, MonotonicTime, NamedPartition, Offset, TopicId, TopicName, TopicPartition};
 
+use self::hand_over::Producers;
 use super::controller::{BROKERS, Controller, Metadata, all_brokers};
 use super::memory_log::{Contents, MemoryLog, produced_batch};
 use super::properties::Committed;
@@ -39,6 +41,10 @@ pub(super) struct Budget {
     pub(super) faults: u8,
     /// Writes to a log during which other events happen, or that fail.
     pub(super) slow_writes: u8,
+    /// Requests of the controller for a hand-over.
+    pub(super) hand_overs: u8,
+    /// How often a timeout of a hand-over passes.
+    pub(super) timeouts: u8,
 }
 
 /// Initial state of a history, and the events that may happen in it.
@@ -46,6 +52,7 @@ pub(super) struct Budget {
 pub(super) struct Setup {
     pub(super) in_sync: Vec<i32>,
     pub(super) min_in_sync: i32,
+    pub(super) acks: Acks,
     pub(super) budget: Budget,
     pub(super) bug: Option<PlantedBug>,
     pub(super) controller_remembers_refusals: bool,
@@ -91,7 +98,14 @@ pub(super) enum Action {
     RestartAfterPowerLoss(BrokerId),
     Fence(BrokerId),
     Unfence(BrokerId),
+    /// The controller elects this broker without a hand-over.
     MoveLeader(BrokerId),
+    /// The controller asks the leader to hand over to this broker.
+    RequestHandOver(BrokerId),
+    /// The controller asks the leader to hand over to any follower, as before a stop.
+    RequireHandOver,
+    WithdrawHandOver,
+    HandOverTimePasses,
 }
 
 /// The metadata that one broker has applied.
@@ -182,6 +196,8 @@ pub(super) struct Cluster {
     budget: Budget,
     bug: Option<PlantedBug>,
     min_in_sync: i32,
+    acks: Acks,
+    producers: Producers,
     pub(super) committed: Committed,
 }
 
@@ -223,6 +239,8 @@ impl Cluster {
             budget: setup.budget,
             bug: setup.bug,
             min_in_sync: setup.min_in_sync,
+            acks: setup.acks,
+            producers: Producers::default(),
             committed: Committed::default(),
         };
         for id in all_brokers() {
@@ -259,9 +277,12 @@ impl Cluster {
                 PartitionEffect::ProposeIsr(change) => {
                     self.isr_changes.push(IsrMessage { sender: id, sender_epoch, change });
                 }
-                // These appends have no waiting request, also if the partition refuses a queued one.
-                PartitionEffect::Flush | PartitionEffect::WakeProduce { .. } => {}
-                other => unreachable!("no request waits: {other:?}"),
+                PartitionEffect::WakeProduce { token, .. } => {
+                    self.producers.waiting.retain(|known| *known != (id, token));
+                }
+                PartitionEffect::HandOverEnded(_) => self.producers.resumed.push(id),
+                PartitionEffect::Flush | PartitionEffect::HandOverBegan => {}
+                other => unreachable!("no other request waits: {other:?}"),
             }
         }
     }
@@ -287,6 +308,7 @@ impl Cluster {
             partition_epoch: metadata.partition_epoch,
             replicas: all_brokers().collect(),
             in_sync: metadata.in_sync.clone(),
+            hand_over: metadata.hand_over.clone().map(Box::new),
         };
         let change = RoleChange::Leader(leadership.clone());
         let starts_epoch = |replica: &Partition| replica.epoch_to_store(&change).is_some() && replica.is_log_taken();
@@ -319,7 +341,7 @@ impl Cluster {
 
     /// All events that can happen now.
     pub(super) fn actions(&self) -> Vec<Action> {
-        let mut actions = Vec::new();
+        let mut actions = self.hand_over_actions();
         let budget = &self.budget;
         for id in all_brokers() {
             let broker = self.broker(id);
@@ -351,7 +373,8 @@ impl Cluster {
                     if partition.pending_isr_change().is_some() && budget.faults > 0 {
                         actions.push(Action::RepeatMetadata(id));
                     }
-                    if partition.pending_isr_change().is_none() && self.isr_changes.len() < MAX_ISR_MESSAGES {
+                    let has_timers = partition.pending_isr_change().is_none() || partition.is_handing_over();
+                    if has_timers && self.isr_changes.len() < MAX_ISR_MESSAGES {
                         actions.push(Action::Tick(id));
                     }
                 }
@@ -514,6 +537,7 @@ impl Cluster {
                 let before = self.controller.now.clone();
                 let outcome = self.controller.alter(message.sender, message.sender_epoch, &message.change);
                 if self.controller.now != before {
+                    self.note_hand_over(&before);
                     self.metadata_changed();
                 }
                 self.isr_outcomes.push((message, outcome));
@@ -542,6 +566,7 @@ impl Cluster {
                 self.responses.remove(&id);
                 self.late_responses.remove(&id);
                 self.isr_outcomes.retain(|(message, _)| message.sender != id);
+                self.producers.waiting.retain(|(broker, _)| *broker != id);
             }
             Action::Restart(id) => self.restart(id, false),
             Action::RestartAfterPowerLoss(id) => {
@@ -569,6 +594,13 @@ impl Cluster {
                     self.metadata_changed();
                 }
             }
+            Action::RequestHandOver(id) => self.request_hand_over(vec![id], false),
+            Action::RequireHandOver => self.request_hand_over(self.possible_successors(), true),
+            Action::WithdrawHandOver => self.withdraw_hand_over(),
+            Action::HandOverTimePasses => self.pass_hand_over_time(),
+        }
+        while let Some(id) = self.producers.resumed.pop() {
+            self.start_write(id);
         }
     }
 
@@ -592,11 +624,17 @@ impl Cluster {
 
     /// Queues a record, and starts to write unless a write runs already.
     fn start_append(&mut self, id: BrokerId) {
-        let broker = self.broker_mut(id);
-        let partition = broker.partition.as_mut().expect("a live leader");
+        self.producers.sent += 1;
+        let (token, acks) = (WaitToken(self.producers.sent), self.acks);
+        let partition = self.broker_mut(id).partition.as_mut().expect("a live leader");
         // The append is refused if the replica waits for a checkpoint.
-        let _ = partition.enqueue(WaitToken(0), produced_batch(), Acks::Leader, None, 0);
-        if let Some(job) = partition.next_write() {
+        let _ = partition.enqueue(token, produced_batch(), acks, None, 0);
+        self.start_write(id);
+    }
+
+    fn start_write(&mut self, id: BrokerId) {
+        let broker = self.broker_mut(id);
+        if let Some(job) = broker.partition.as_mut().and_then(Partition::next_write) {
             broker.running = Some(RunningWrite::Leader(job));
         }
     }
@@ -604,8 +642,7 @@ impl Cluster {
     /// The running write ends. What was queued meanwhile is written next.
     fn complete_write(&mut self, id: BrokerId) {
         self.end_write(id);
-        let broker = self.broker_mut(id);
-        broker.running = broker.partition.as_mut().and_then(Partition::next_write).map(RunningWrite::Leader);
+        self.start_write(id);
     }
 
     fn end_write(&mut self, id: BrokerId) {
@@ -625,7 +662,8 @@ impl Cluster {
             }
         });
         for outcome in outcomes {
-            if let Ok((appended, _)) = outcome.result {
+            if let Ok((appended, response)) = outcome.result {
+                self.producers.waiting.extend(response.is_none().then_some((id, outcome.token)));
                 let written = self.broker(id).log.contents().records.len() as Offset;
                 assert!(appended.next_offset() <= written, "an acknowledged record is in the log");
             }
@@ -701,6 +739,10 @@ impl Cluster {
             if round == 20 {
                 self.budget.lags = 1;
                 self.apply(Action::LagTimePasses);
+            }
+            if round % 10 == 5 && self.controller.now.hand_over.is_some() {
+                self.budget.timeouts = 1;
+                self.apply(Action::HandOverTimePasses);
             }
             for action in self.actions() {
                 let heals = !matches!(action, Action::Append(_) | Action::Fence(_)) && self.actions().contains(&action);

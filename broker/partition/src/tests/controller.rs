@@ -1,12 +1,12 @@
 // SPDX-License-Identifier: Apache-2.0
 //! A model of the controller's decisions for one partition, as far as replication depends on them.
 //!
-//! It covers registration, fencing, elections from the ISR and the ELR, and the checks of AlterPartition in the order
+//! It covers registration, fencing, elections from the ISR and the ELR, hand-overs, and the checks of AlterPartition in the order
 //! in which Kafka makes them. It does not model unclean elections.
 
 use odradek_model::{BrokerEpoch, BrokerId, LeaderEpoch, PartitionEpoch};
 
-use crate::{BrokerStatus, Brokers, IsrChange, IsrChangeOutcome};
+use crate::{BrokerStatus, Brokers, HandOverProposal, HandOverRequest, IsrChange, IsrChangeOutcome};
 
 pub(super) const BROKERS: usize = 3;
 
@@ -24,6 +24,7 @@ pub(super) struct Metadata {
     pub(super) in_sync: Vec<BrokerId>,
     pub(super) eligible: Vec<BrokerId>,
     pub(super) brokers: [BrokerStatus; BROKERS],
+    pub(super) hand_over: Option<HandOverRequest>,
 }
 
 impl Brokers for Metadata {
@@ -52,6 +53,7 @@ impl Controller {
             in_sync,
             eligible: Vec::new(),
             brokers: [status(0), status(1), status(2)],
+            hand_over: None,
         };
         Self { now, min_in_sync, refused_attempt: 0, remembers_refusals: true }
     }
@@ -94,8 +96,26 @@ impl Controller {
             self.refused_attempt = self.refused_attempt.max(change.attempt);
             return IsrChangeOutcome::Refused; // 107
         }
-        self.set_in_sync(members, None);
+        match change.hand_over {
+            None => self.set_in_sync(members, None),
+            Some(HandOverProposal::Complete(successor)) if self.move_leader(successor) => {
+                return IsrChangeOutcome::AwaitMetadata; // 108
+            }
+            Some(_) => self.set_hand_over(None),
+        }
         IsrChangeOutcome::Accepted
+    }
+
+    /// Whether no copy of this attempt, or of an earlier one, can take effect any more.
+    pub(super) fn has_settled(&self, change: &IsrChange) -> bool {
+        change.partition_epoch < self.now.partition_epoch || change.attempt <= self.refused_attempt
+    }
+
+    /// Requests a hand-over, or withdraws the request.
+    pub(super) fn set_hand_over(&mut self, request: Option<HandOverRequest>) {
+        self.now.hand_over = request;
+        self.now.partition_epoch += 1;
+        self.refused_attempt = 0;
     }
 
     /// Sets the ISR, updates the ELR, and elects a leader if the current one is no longer valid.
@@ -112,6 +132,10 @@ impl Controller {
             eligible.dedup();
             now.eligible = eligible;
         }
+        now.hand_over.take_if(|request| {
+            request.successors.retain(|successor| in_sync.contains(successor));
+            request.successors.is_empty()
+        });
         now.in_sync = in_sync;
         self.elect(None);
         self.now.partition_epoch += 1;
@@ -133,7 +157,7 @@ impl Controller {
             self.now.in_sync = vec![elected];
             self.now.eligible.retain(|broker| *broker != elected);
         }
-        self.now.leader = elected;
+        (self.now.leader, self.now.hand_over) = (elected, None);
         self.now.leader_epoch += 1;
     }
 

@@ -30,6 +30,7 @@ pub(super) fn check_step(before: &Cluster, after: &mut Cluster) -> Result<(), St
         }
         check_one_change_at_a_time(before, after, id)?;
     }
+    after.check_hand_overs()?;
     check_state(after)
 }
 
@@ -46,12 +47,16 @@ fn note_committed(cluster: &mut Cluster, leader: BrokerId, high_watermark: Offse
 }
 
 /// A pending change may be replaced only by another attempt at it, by newer metadata, or by a refusal that leaves
-/// nothing in flight.
+/// nothing in flight. The response to a hand-over may follow such a refusal in the same step.
 fn check_one_change_at_a_time(before: &Cluster, after: &Cluster, id: BrokerId) -> Result<(), String> {
     let pending = |cluster: &Cluster| cluster.replica(id).and_then(Partition::pending_isr_change).cloned();
     let (Some(was), Some(is)) = (pending(before), pending(after)) else { return Ok(()) };
     let same = was.in_sync == is.in_sync && was.partition_epoch == is.partition_epoch && was.attempt <= is.attempt;
-    if same || (is.leader_epoch, is.partition_epoch) > (was.leader_epoch, was.partition_epoch) {
+    let follows_refusal = is.hand_over.is_some() && before.controller.has_settled(&was);
+    if (same && was.hand_over == is.hand_over)
+        || follows_refusal
+        || (is.leader_epoch, is.partition_epoch) > (was.leader_epoch, was.partition_epoch)
+    {
         return Ok(());
     }
     Err(format!("{id:?} proposes {is:?} while {was:?} is pending"))
@@ -121,6 +126,9 @@ pub(super) fn check_healed(cluster: &Cluster) -> Result<(), String> {
     if metadata.in_sync.len() < all_brokers().count() {
         return Err(format!("not all replicas are in sync: {metadata:?}"));
     }
+    if metadata.hand_over.is_some() {
+        return Err(format!("a hand-over does not end: {metadata:?}"));
+    }
     let leader = metadata.leader.ok_or("there is no leader")?;
     let log = cluster.broker(leader).log.contents().records.clone();
     for id in all_brokers() {
@@ -128,6 +136,9 @@ pub(super) fn check_healed(cluster: &Cluster) -> Result<(), String> {
         let own = &cluster.broker(id).log.contents().records;
         if *own != log || replica.high_watermark() != log.len() as Offset {
             return Err(format!("{id:?} has {own:?} up to {}, the leader {log:?}", replica.high_watermark()));
+        }
+        if replica.is_handing_over() {
+            return Err(format!("{id:?} waits for the end of a hand-over"));
         }
         if replica.pending_isr_change().is_some() {
             return Err(format!("{id:?} waits for an ISR change"));

@@ -108,7 +108,7 @@ fn weight(action: Action) -> usize {
         | Action::DeliverIsrOutcome(_)
         | Action::Unfence(_) => 8,
         Action::Append(_) | Action::Restart(_) | Action::CompleteWrite(_) => 6,
-        Action::AppendSlowly(_) | Action::DeliverResponseSlowly(_) => 4,
+        Action::AppendSlowly(_) | Action::DeliverResponseSlowly(_) | Action::RequestHandOver(_) => 4,
         Action::Tick(_) | Action::DeliverLateResponse(_) | Action::ServeOldFetch(_) => 3,
         Action::LagTimePasses
         | Action::RepeatMetadata(_)
@@ -121,6 +121,9 @@ fn weight(action: Action) -> usize {
         | Action::Kill(_)
         | Action::RestartAfterPowerLoss(_)
         | Action::Fence(_)
+        | Action::RequireHandOver
+        | Action::WithdrawHandOver
+        | Action::HandOverTimePasses
         | Action::MoveLeader(_) => 2,
     }
 }

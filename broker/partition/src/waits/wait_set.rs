@@ -18,7 +18,7 @@ const MAX_LISTED: usize = 16;
 pub struct WaitToken(pub u64);
 
 /// Tokens with one condition each.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(super) enum WaitSet<C> {
     /// Sorted; at most [`MAX_LISTED`].
     List(SmallVec<[(C, WaitToken); INLINE]>),
@@ -72,11 +72,11 @@ impl<C: Copy + Ord> WaitSet<C> {
     }
 
     /// The token with the lowest condition in `from..=to`.
-    pub(super) fn first_in(&self, from: C, to: C) -> Option<WaitToken> {
+    pub(super) fn first_in(&self, from: C, to: C) -> Option<(C, WaitToken)> {
         let (condition, token) = match self {
             Self::List(list) => list.iter().find(|(condition, _)| *condition >= from)?,
             Self::Trees { ordered, .. } => ordered.range((from, WaitToken(0))..).next()?,
         };
-        (*condition <= to).then_some(*token)
+        (*condition <= to).then_some((*condition, *token))
     }
 }

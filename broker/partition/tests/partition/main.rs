@@ -4,6 +4,7 @@
 mod compacted;
 mod download;
 mod following;
+mod hand_over;
 mod harness;
 mod leading;
 mod readers;

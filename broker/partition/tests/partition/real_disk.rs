@@ -39,8 +39,13 @@ fn open(dir: &Path, settings: &TopicSettings, clean: bool, recovery_point: Offse
 
 fn become_leader(partition: &mut Partition, leader_epoch: i32) -> Vec<PartitionEffect> {
     let alone = vec![BrokerId(1)];
-    let leadership =
-        Leadership { leader_epoch, partition_epoch: leader_epoch, replicas: alone.clone(), in_sync: alone };
+    let leadership = Leadership {
+        leader_epoch,
+        partition_epoch: leader_epoch,
+        replicas: alone.clone(),
+        in_sync: alone,
+        hand_over: None,
+    };
     partition.become_leader(leadership, MonotonicTime(0)).expect("leads")
 }
 

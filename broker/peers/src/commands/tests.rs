@@ -125,6 +125,8 @@ fn proposals(count: i32) -> AlterPartition {
             ProposedReplica { broker_id: BrokerId(4), broker_epoch: Some(8) },
         ],
         recovering: partition == 1,
+        hand_over: [None, Some(ProposedHandOver::Complete(BrokerId(4))), Some(ProposedHandOver::Cancel)]
+            [partition as usize % 3],
     };
     AlterPartition {
         broker_id: BrokerId(3),

@@ -11,7 +11,7 @@ use odradek_wire::messages::{
     ReassignableTopicResponse,
 };
 
-use super::{ApiError, cluster_authorization_failed, execute};
+use super::{ApiError, cluster_authorization_failed, controller_error};
 use crate::authorization::{Access, Authorization, Authorize, refuse};
 use crate::broker::Broker;
 use crate::error_table::reassignment_code;
@@ -53,12 +53,12 @@ pub(crate) fn handle(
     };
     let (broker, client) = (Arc::clone(broker), context.client());
     HandlerOutcome::pending(async move {
-        let mut response = match execute(&broker, client, command).await {
+        let mut response = match broker.cluster.alter_reassignments(client, command).await {
             Ok(outcomes) => {
                 let outcomes = outcomes.into_iter().map(|outcome| outcome.map_err(|error| api_error(&error)));
                 respond(&request, None, outcomes.collect())
             }
-            Err(error) => all_failed(&request, error),
+            Err(error) => all_failed(&request, controller_error(&error)),
         };
         response.responses.extend(invalid.responses);
         response.into()

@@ -10,7 +10,7 @@ use odradek_wire::messages::{
     ElectLeadersRequest, ElectLeadersResponse, ElectionType, PartitionResult, ReplicaElectionResult, TopicPartitions,
 };
 
-use super::{ApiError, cluster_authorization_failed, execute};
+use super::{ApiError, cluster_authorization_failed, controller_error};
 use crate::authorization::{Access, Authorization, Authorize, refuse};
 use crate::broker::Broker;
 use crate::error_table::elect_leaders_code;
@@ -53,9 +53,9 @@ pub(crate) fn handle(
     let command = ElectLeaders { kind, partitions };
     let (broker, client) = (Arc::clone(broker), context.client());
     HandlerOutcome::pending(async move {
-        let mut response = match execute(&broker, client, command).await {
+        let mut response = match broker.cluster.elect_leaders(client, command).await {
             Ok(outcomes) => response(version, ErrorCode::None, by_topic(outcomes)),
-            Err(error) => all_failed(version, &request, &error),
+            Err(error) => all_failed(version, &request, &controller_error(&error)),
         };
         response.replica_election_results.extend(invalid.into_iter().flatten());
         response.into()

@@ -85,6 +85,7 @@ use odradek_metadata::TypedCommand;
 use odradek_model::{Account, ProducerId, ProducerIdAndEpoch, TopicId, TopicIdPartition};
 use odradek_net::Flow;
 use odradek_partition::Isolation;
+use odradek_peers::controller::ControllerError;
 use odradek_transactions::{TransactionError, TransactionRequest, TransactionResponse};
 use odradek_wire::ErrorCode;
 use odradek_wire::messages::{LeaderIdAndEpoch, NodeEndpoint};
@@ -145,13 +146,18 @@ fn cluster_authorization_failed() -> ApiError {
 /// # Errors
 /// The request as a whole fails: there is no controller, or it does not reply in time.
 async fn execute<C: TypedCommand>(broker: &Broker, client: Flow, command: C) -> Result<C::Reply, ApiError> {
-    broker.cluster.execute(Some(client), command).await.map_err(|error| (controller_code(&error), error.to_string()))
+    broker.cluster.execute(Some(client), command).await.map_err(|error| controller_error(&error))
+}
+
+/// The error of a whole request whose command has failed.
+fn controller_error(error: &ControllerError) -> ApiError {
+    (controller_code(error), error.to_string())
 }
 
 /// Like [`execute`], but also fails unless all unfenced brokers have applied the change.
 async fn execute_everywhere<C: TypedCommand>(broker: &Broker, client: Flow, command: C) -> Result<C::Reply, ApiError> {
     let outcome = broker.cluster.execute_everywhere(Some(client), command).await;
-    outcome.map(|committed| committed.reply).map_err(|error| (controller_code(&error), error.to_string()))
+    outcome.map(|committed| committed.reply).map_err(|error| controller_error(&error))
 }
 
 /// Sends the valid items of a request to the controller, as one command. Returns the outcome of each item in the order

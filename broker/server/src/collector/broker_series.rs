@@ -34,11 +34,9 @@ pub(super) fn write(
 
 /// The numbers of Kafka's `BrokerState`.
 fn broker_state(sources: &MetricSources) -> u8 {
-    let is_handing_over = sources
-        .replicas
-        .image()
-        .broker(sources.replicas.id)
-        .is_some_and(|own| own.shutting_down_at.is_some() && !own.fenced);
+    let image = sources.replicas.image();
+    let is_handing_over =
+        image.brokers().count() > 1 && image.broker(sources.replicas.id).is_some_and(|own| !own.fenced);
     match sources.health.phase() {
         Phase::Starting => 1,
         Phase::Serving => 3,
@@ -142,6 +140,16 @@ fn write_replicas(text: &mut Exposition, metrics: &ReplicaMetrics) {
         .value(metrics.isr_shrinks.get());
     text.counter("kafka_server_replicamanager_isrexpands_total", "Changes that added replicas to an ISR")
         .value(metrics.isr_expands.get());
+    let hand_overs = &metrics.hand_overs;
+    let mut outcomes =
+        text.counter("odradek_hand_overs_total", "Planned changes of leader away from this broker, by outcome");
+    for (outcome, count) in
+        [("done", &hand_overs.done), ("forced", &hand_overs.forced), ("cancelled", &hand_overs.cancelled)]
+    {
+        outcomes.series(&[("outcome", outcome)], count.get());
+    }
+    let help = "Time for which a leader appended nothing because of a hand-over";
+    text.histogram("odradek_hand_over_pause_seconds", help).histogram(&[], &hand_overs.pauses.counts(), second);
     let help =
         "Partitions that got a leader after all their replicas had lost power, by the replicas that were present";
     let mut recovered = text.counter("odradek_recovered_partitions_total", help);

@@ -3,8 +3,8 @@
 //! unregistration. Each test compares the response with the resulting metadata.
 #![allow(clippy::unwrap_used, reason = "a panic fails the test")]
 
-use odradek_metadata::{BrokerState, SUPPORTED_FEATURE_LEVEL};
-use odradek_model::BrokerId;
+use odradek_metadata::{BrokerState, ControllerCommand, EndHandOvers, SUPPORTED_FEATURE_LEVEL};
+use odradek_model::{BrokerId, TopicIdPartition};
 use odradek_wire::messages::{
     AlterPartitionReassignmentsRequest, ApiVersionsRequest, CreatePartitionsAssignment, CreatePartitionsRequest,
     CreatePartitionsTopic, DescribeQuorumPartition, DescribeQuorumRequest, DescribeQuorumTopic, ElectLeadersRequest,
@@ -266,7 +266,7 @@ async fn elect_leaders_returns_an_error_per_partition() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_preferred_leader_in_the_isr_is_elected() {
+async fn a_preferred_election_is_answered_when_its_hand_over_has_ended() {
     let cluster = Cluster::new(2);
     cluster.topic("t", &[&[0, 1]]).await;
     // Reordering the replicas changes the preferred leader without a reassignment.
@@ -274,7 +274,20 @@ async fn a_preferred_leader_in_the_isr_is_elected() {
     let partition = || cluster.image().topic("t").unwrap().partitions[0].clone();
     assert_eq!(partition().leader, Some(BrokerId(0)));
     let epoch = partition().leader_epoch;
-    assert_eq!(elected(&cluster.ask(&elections(0, None), 2).await), ["t-0 0"]);
+    // No leader runs here, so the test ends the hand-overs.
+    let keys = vec![TopicIdPartition { topic: cluster.image().topic("t").unwrap().id, partition: 0 }];
+    let cancel = EndHandOvers { cancelled: keys.clone(), forced: Vec::new() };
+    for (end, expected) in [(cancel, "t-0 80"), (EndHandOvers { forced: keys, cancelled: Vec::new() }, "t-0 0")] {
+        let end_hand_over = async {
+            while partition().hand_over.is_none() {
+                tokio::task::yield_now().await;
+            }
+            cluster.decide(&ControllerCommand::EndHandOvers(end));
+        };
+        let request = elections(0, None);
+        let (response, ()) = tokio::join!(cluster.ask(&request, 2), end_hand_over);
+        assert_eq!(elected(&response), [expected]);
+    }
     assert_eq!((partition().leader, partition().leader_epoch), (Some(BrokerId(1)), epoch + 1));
     assert_eq!(elected(&cluster.ask(&elections(0, Some(&[("t", &[0])])), 2).await), ["t-0 84"]);
 }

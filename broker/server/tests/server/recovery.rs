@@ -35,6 +35,7 @@ fn bytes_move_within_one_log() {
         partition_epoch: 0,
         replicas: vec![odradek_model::BrokerId(0)],
         in_sync: vec![odradek_model::BrokerId(0)],
+        hand_over: None,
     };
     partition.become_leader(leadership, MonotonicTime(0)).unwrap();
     for _ in 0..40 {

@@ -35,6 +35,12 @@ pub struct ProposedPartitionState {
     pub isr: Vec<ProposedMember>,
     /// Whether the leader is recovering from an unclean election.
     pub recovering: bool,
+    /// The broker to which the leader hands the partition over; -1 for none.
+    #[wire(tag = 0, tagged = "0+", default = -1)]
+    pub successor: i32,
+    /// Whether the leader cancels the requested hand-over.
+    #[wire(tag = 1, tagged = "0+")]
+    pub cancels_hand_over: bool,
 }
 
 /// A member of the proposed ISR.

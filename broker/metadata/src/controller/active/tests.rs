@@ -4,10 +4,11 @@
 use odradek_model::TopicIdPartition;
 use uuid::Uuid;
 
-use super::super::scenarios::{Cluster, check, start_of};
+use super::super::scenarios::{Cluster, check, show, start_of};
 use super::super::{
-    AlterPartition, AlterReassignments, AlterSettings, ProposedPartition, ProposedReplica, Reassignment,
-    RegisterBroker, ResourceChanges, SESSION_TIMEOUT_MS, SettingOperation, SettingsResource,
+    AlterPartition, AlterReassignments, AlterSettings, ElectionKind, ProposedHandOver, ProposedPartition,
+    ProposedReplica, Reassignment, RegisterBroker, ResourceChanges, SESSION_TIMEOUT_MS, SettingOperation,
+    SettingsResource,
 };
 use super::*;
 use crate::BrokerSettingsScope;
@@ -75,6 +76,23 @@ impl TestController {
         self.now = AFTER_JOIN_MS / 2;
         self.heartbeat_all();
         self.tick(AFTER_JOIN_MS);
+    }
+
+    /// Lets time pass, while all active brokers send heartbeats.
+    fn pass_seconds(&mut self, seconds: usize) {
+        for _ in 0..seconds {
+            self.heartbeat_all();
+            self.tick(self.now + 1_000);
+        }
+    }
+
+    fn ask_to_stop(&mut self, id: i32) {
+        self.handle(ControllerEvent::Heartbeat(99, Heartbeat { wants_shutdown: true, ..self.heartbeat(id) }));
+    }
+
+    /// See [`Cluster::show`].
+    fn show(&self, name: &str) -> String {
+        show(&self.replayed.topic(name).expect("exists").partitions[0])
     }
 
     fn active(&self, id: i32) -> bool {
@@ -197,9 +215,47 @@ fn maintenance_elects_preferred_leaders_and_adds_replicas_to_internal_topics() {
     cluster.propose("t", &[2, 1]).expect("accepted");
     let mut test = TestController::new(&cluster);
     test.tick_after_join();
-    assert_eq!(test.replayed.leadership_count(BrokerId(1)), 1);
+    assert_eq!(test.show("t"), "1,2 | 2 @ 1.3 | 2,1 |  | to 1");
     assert_eq!(test.replayed.reassigning_partitions().count(), 1);
     assert!(test.controller.maintenance_at >= MAINTENANCE_INTERVAL_MS);
+}
+
+#[test]
+fn stopping_brokers_hand_over_one_after_another_and_for_a_limited_time() {
+    let mut cluster = Cluster::of(3);
+    cluster.topic("first", &[&[1, 2, 3]], &[]);
+    cluster.topic("second", &[&[2, 1, 3]], &[]);
+    let mut test = TestController::new(&cluster);
+    for id in [1, 2, 1] {
+        test.ask_to_stop(id);
+    }
+    assert_eq!(test.show("first"), "1,2,3 | 1 @ 0.1 | 1,2,3 |  | required to 2,3");
+    assert_eq!(test.show("second"), "2,1,3 | 2 @ 0.0 | 2,1,3 | ");
+    test.pass_seconds(14);
+    test.ask_to_stop(1);
+    assert!(test.active(1));
+    test.pass_seconds(1);
+    test.ask_to_stop(1);
+    assert_eq!(test.show("first"), "1,2,3 | 2 @ 1.2 | 2,3 | ");
+}
+
+#[test]
+fn the_controller_repeats_the_hand_over_of_a_reassignment_and_ends_those_without_a_response() {
+    let mut cluster = Cluster::of(3);
+    for (name, target) in [("preferred", &[2, 1, 3][..]), ("reassigned", &[2, 3])] {
+        cluster.topic(name, &[&[1, 2, 3]], &[]);
+        cluster.reassign(name, Some(target)).expect("accepted");
+    }
+    cluster.respond("reassigned", ProposedHandOver::Cancel).expect("accepted");
+    assert_eq!(cluster.show("reassigned"), "2,3,1 | 1 @ 0.2 | 1,2,3 |  | + -1");
+    cluster.elect(ElectionKind::Preferred, "preferred").expect("requested");
+    let mut test = TestController::new(&cluster);
+    test.pass_seconds(10);
+    assert_eq!(test.show("preferred"), "2,1,3 | 1 @ 0.2 | 1,2,3 |  | to 2");
+    assert_eq!(test.show("reassigned"), "2,3,1 | 1 @ 0.3 | 1,2,3 |  | + -1 | to 2,3");
+    test.pass_seconds(20);
+    assert_eq!(test.show("preferred"), "2,1,3 | 1 @ 0.3 | 1,2,3 | ");
+    assert_eq!(test.show("reassigned"), "2,3 | 2 @ 1.4 | 2,3 | ");
 }
 
 #[test]
@@ -299,6 +355,7 @@ fn isr_proposals_for_another_controller_and_delayed_copies_are_refused() {
             partition_epoch: 0,
             isr: vec![ProposedReplica { broker_id: BrokerId(1), broker_epoch: None }],
             recovering: false,
+            hand_over: None,
         };
         ControllerCommand::AlterPartition(AlterPartition {
             broker_id: BrokerId(1),

@@ -23,7 +23,9 @@ fn a_fenced_leader_is_replaced_and_returns_as_a_follower() {
         cluster.decide(&ControllerCommand::BalanceLeaders),
         ControllerReply::Progress(CommandProgress::Complete)
     );
-    assert_eq!(cluster.show("t"), "1,2,3 | 1 @ 2.3 | 2,3,1 | ");
+    assert_eq!(cluster.show("t"), "1,2,3 | 2 @ 1.3 | 2,3,1 |  | to 1");
+    cluster.hand_over("t");
+    assert_eq!(cluster.show("t"), "1,2,3 | 1 @ 2.4 | 2,3,1 | ");
     assert_eq!(cluster.elect(ElectionKind::Preferred, "t"), Err(ElectLeadersError::NotNeeded));
 }
 

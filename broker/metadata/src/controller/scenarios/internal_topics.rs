@@ -59,19 +59,20 @@ fn racks_without_a_replica_are_preferred() {
 #[test]
 fn internal_topics_lose_the_replicas_on_cordoned_brokers_and_get_them_back() {
     let mut cluster = Cluster::of(3);
-    cluster.topic(OFFSETS_TOPIC, &[&[1, 2, 3], &[3, 1, 2]], &[]);
+    cluster.topic(OFFSETS_TOPIC, &[&[3, 1, 2], &[1, 2, 3]], &[]);
     cluster.topic("mine", &[&[1, 2, 3]], &[]);
     cluster.cordon(3, Some("*")).expect("accepted");
     resize(&mut cluster);
-    assert_eq!(cluster.show(OFFSETS_TOPIC), "1,2 | 1 @ 1.1 | 1,2 | ");
+    cluster.hand_over(OFFSETS_TOPIC);
+    assert_eq!(cluster.show(OFFSETS_TOPIC), "1,2 | 1 @ 1.2 | 1,2 | ");
     assert_eq!(show(cluster.partition(OFFSETS_TOPIC, 1)), "1,2 | 1 @ 1.1 | 1,2 | ");
     assert_eq!(cluster.show("mine"), "1,2,3 | 1 @ 0.0 | 1,2,3 | ", "other topics are not changed");
     cluster.cordon(2, Some("*")).expect("accepted");
     resize(&mut cluster);
-    assert_eq!(cluster.show(OFFSETS_TOPIC), "1 | 1 @ 2.2 | 1 | ");
+    assert_eq!(cluster.show(OFFSETS_TOPIC), "1 | 1 @ 2.3 | 1 | ");
     cluster.cordon(1, Some("*")).expect("accepted");
     resize(&mut cluster);
-    assert_eq!(cluster.show(OFFSETS_TOPIC), "1 | 1 @ 2.2 | 1 | ", "all brokers are cordoned");
+    assert_eq!(cluster.show(OFFSETS_TOPIC), "1 | 1 @ 2.3 | 1 | ", "all brokers are cordoned");
     for id in 1..=3 {
         cluster.cordon(id, None).expect("accepted");
     }
@@ -106,8 +107,9 @@ fn a_partition_moves_to_the_remaining_broker_if_all_its_replicas_are_on_cordoned
     cluster.set(3, BrokerState::Unfenced);
     resize(&mut cluster);
     assert_eq!(cluster.show(OFFSETS_TOPIC), "3,1,2 | 1 @ 0.1 | 1,2 |  | +3 -1,2");
-    assert_eq!(cluster.propose(OFFSETS_TOPIC, &[1, 2, 3]), Err(AlterPartitionError::NewLeaderElected));
-    assert_eq!(cluster.show(OFFSETS_TOPIC), "3 | 3 @ 1.2 | 3 | ");
+    cluster.propose(OFFSETS_TOPIC, &[1, 2, 3]).expect("accepted");
+    cluster.hand_over(OFFSETS_TOPIC);
+    assert_eq!(cluster.show(OFFSETS_TOPIC), "3 | 3 @ 1.3 | 3 | ");
 }
 
 #[test]

@@ -18,9 +18,11 @@ fn a_reassignment_is_completed_when_all_added_replicas_are_in_sync() {
     assert_eq!((ongoing.len(), ongoing[0].adding.len(), ongoing[0].removing.len()), (1, 2, 2));
     cluster.propose("t", &[1, 2, 3, 4]).expect("accepted");
     assert_eq!(cluster.show("t"), "2,4,5,1,3 | 1 @ 0.2 | 1,2,3,4 |  | +4,5 -1,3");
-    // The last added replica completes the reassignment, which removes the proposer.
-    assert_eq!(cluster.propose("t", &[1, 2, 3, 4, 5]), Err(AlterPartitionError::NewLeaderElected));
-    assert_eq!(cluster.show("t"), "2,4,5 | 2 @ 1.3 | 2,4,5 | ");
+    // The reassignment removes the leader, which has to hand over first.
+    cluster.propose("t", &[1, 2, 3, 4, 5]).expect("accepted");
+    assert_eq!(cluster.show("t"), "2,4,5,1,3 | 1 @ 0.3 | 1,2,3,4,5 |  | +4,5 -1,3 | to 2,4,5");
+    cluster.hand_over("t");
+    assert_eq!(cluster.show("t"), "2,4,5 | 2 @ 1.4 | 2,4,5 | ");
     assert_eq!(ongoing_reassignments(&cluster.image).count(), 0);
     assert_eq!(cluster.image.partitions_on(BrokerId(1)).count(), 0);
 }
@@ -40,7 +42,8 @@ fn a_new_order_of_replicas_is_applied_at_once_and_moves_no_leader() {
     cluster.reassign("t", Some(&[3, 2, 1])).expect("accepted");
     assert_eq!(cluster.show("t"), "3,2,1 | 1 @ 0.1 | 1,2,3 | ");
     assert_eq!(cluster.elect(ElectionKind::Preferred, "t"), Ok(()));
-    assert_eq!(cluster.show("t"), "3,2,1 | 3 @ 1.2 | 1,2,3 | ");
+    cluster.hand_over("t");
+    assert_eq!(cluster.show("t"), "3,2,1 | 3 @ 1.3 | 1,2,3 | ");
 }
 
 #[test]
@@ -49,8 +52,9 @@ fn replicas_are_removed_only_when_all_remaining_ones_are_in_sync() {
     cluster.propose("t", &[1, 2]).expect("accepted");
     cluster.reassign("t", Some(&[2, 3])).expect("started");
     assert_eq!(cluster.show("t"), "2,3,1 | 1 @ 0.2 | 1,2 |  | + -1", "the ISR would shrink to one replica");
-    assert_eq!(cluster.propose("t", &[1, 2, 3]), Err(AlterPartitionError::NewLeaderElected));
-    assert_eq!(cluster.show("t"), "2,3 | 2 @ 1.3 | 2,3 | ");
+    cluster.propose("t", &[1, 2, 3]).expect("accepted");
+    cluster.hand_over("t");
+    assert_eq!(cluster.show("t"), "2,3 | 2 @ 1.4 | 2,3 | ");
 }
 
 #[test]
@@ -74,9 +78,13 @@ fn cancelling_restores_the_original_replicas() {
     assert_eq!(cluster.reassign("t", None), Err(ReassignmentError::NoneInProgress));
     cluster.reassign("t", Some(&[4, 5, 6])).expect("started");
     cluster.propose("t", &[1, 2, 3, 4]).expect("accepted");
-    cluster.elect(ElectionKind::Preferred, "t").expect("4 leads");
+    cluster.elect(ElectionKind::Preferred, "t").expect("requested");
+    cluster.hand_over("t");
+    assert_eq!(cluster.reassign("t", None), Err(ReassignmentError::HandingOver));
+    assert_eq!(cluster.show("t"), "4,5,6,1,2,3 | 4 @ 1.5 | 1,2,3,4 |  | +4,5,6 -1,2,3 | required to 1,2,3");
+    cluster.hand_over("t");
     cluster.reassign("t", None).expect("cancelled");
-    assert_eq!(cluster.show("t"), "1,2,3 | 1 @ 2.4 | 1,2,3 | ");
+    assert_eq!(cluster.show("t"), "1,2,3 | 1 @ 3.7 | 1,2,3 | ");
 }
 
 #[test]

@@ -173,6 +173,11 @@ fn a_broker_may_stop_once_it_leads_no_partition_and_all_brokers_have_applied_tha
     }
     let stopping = Heartbeat { wants_shutdown: true, ..heartbeat(&cluster, 1) };
     let outcome = send_heartbeat(&mut cluster, &mut sessions, &stopping, 2);
+    assert_eq!((outcome.change, outcome.starts_hand_overs, outcome.reply.may_stop), (None, true, false));
+    let requests = hand_over::before_stop(&cluster.image, &cluster.settings, BrokerId(1));
+    cluster.apply(&requests).expect("the invariants hold");
+    cluster.hand_over("t");
+    let outcome = send_heartbeat(&mut cluster, &mut sessions, &stopping, 2);
     assert_eq!(
         outcome.change,
         change_to(&cluster, 1, BrokerState::ShuttingDown, BrokerStateReason::ControlledShutdown)

@@ -73,7 +73,7 @@ mod tests {
         let key = TopicIdPartition { topic: TopicId(Uuid::from_u128(1)), partition: 0 };
         let change = |partition_epoch, members| {
             let in_sync = (0..members).map(|id| IsrMember { broker: BrokerId(id), broker_epoch: None }).collect();
-            IsrChange { leader_epoch: 0, partition_epoch, in_sync, attempt: 1 }
+            IsrChange { leader_epoch: 0, partition_epoch, in_sync, attempt: 1, hand_over: None }
         };
         let mut proposals = Proposals::default();
         proposals.check(0, 1, key, &change(4, 2)).unwrap();
