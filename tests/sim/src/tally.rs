@@ -135,6 +135,12 @@ happenings! {
         SecurityChanged,
         /// A partition's leader was moved away and back at once.
         LeaderMovedAndBack,
+        /// A leader handed over to a successor that had caught up.
+        HandedOver,
+        /// A requested hand-over ended, and the leader stayed.
+        HandOverCancelled,
+        /// A batch without idempotence was sent before a hand-over and read after it, and no failure excused it from the checks.
+        BatchCheckedAcrossHandOver,
         /// A leader read a follower's fetch long after the follower had given it up.
         StaleFetch,
         /// A follower's fetch arrived twice.

@@ -102,6 +102,10 @@ pub enum ViolationKind {
     // === records ===
     /// A record that was acknowledged or read is gone, or another record has its offset.
     CommittedRecordLost,
+    /// A record that was acknowledged with `acks=1` is gone, although no leader has failed.
+    RecordLostWithoutFailure,
+    /// A record of a producer without idempotence is in the log twice, although no leader and no connection has failed.
+    RecordRepeatedWithoutFailure,
     /// A log contains a record that no client sent.
     UnsentRecordStored,
     /// A log has a gap or falling leader epochs, or an idempotent producer's records are repeated or out of order.

@@ -82,6 +82,7 @@ OTHER_BUGS = "cluster:: " + skip(FLUSHES, DELETIONS, LATE_MESSAGES, MOVES, TRANS
 SIMULATIONS = [
     *target("sim", {
         "cluster": histories("CLUSTER_SEEDS", "cluster::", 20, TWO_SLICES),
+        "planned-changes": histories("PLANNED_SEEDS", "cluster::planned_changes", 3, Seeds(10_000, 500)),
         "queues": histories("QUEUE_SEEDS", "queues::", 20, FOUR_SLICES),
         "tiered": histories("TIERED_SEEDS", "tiered::", 20, TWO_SLICES),
         "backups": histories("BACKUP_SEEDS", "backups::", 20, TWO_SLICES),

@@ -223,6 +223,8 @@ impl World {
         if self.profile.emphasis == Emphasis::Faultless {
             if self.profile.stalls {
                 self.stall_partition();
+            } else if self.profile.only_planned_changes {
+                self.stop_as_planned();
             }
             return;
         }
@@ -377,6 +379,17 @@ impl World {
             let process = self.sim.process(id);
             self.sim.schedule_input(0, process, Input::Stop);
             self.schedule_fault((3_000, 20_000), Fault::Kill(id, process.incarnation));
+        }
+    }
+
+    /// Stops a broker if the cluster can do without it, as the operator does, and gives it all the time it needs.
+    fn stop_as_planned(&mut self) {
+        let mut partitions = self.newest_image.topics().flat_map(|topic| &topic.partitions);
+        let is_whole = partitions.all(|partition| partition.isr.len() >= self.profile.replicas);
+        if is_whole && self.check_brokers().is_ok() {
+            let id = self.sim.random.between(0, self.profile.brokers as u64 - 1) as usize;
+            self.sim.trace(|| format!("stop {id}"));
+            self.sim.schedule_input(0, self.sim.process(id), Input::Stop);
         }
     }
 

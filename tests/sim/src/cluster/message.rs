@@ -194,7 +194,9 @@ impl PartitionMetadata {
 /// The error of a client's request.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum ClientError {
-    /// Any error after which clients refresh their metadata and retry.
+    /// NOT_LEADER_OR_FOLLOWER for a batch. Clients treat it like [`Self::Retriable`].
+    NotLeader,
+    /// Any other error after which clients refresh their metadata and retry.
     Retriable,
     /// OUT_OF_ORDER_SEQUENCE_NUMBER.
     OutOfOrderSequence {

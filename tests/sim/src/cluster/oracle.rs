@@ -24,6 +24,7 @@
 //! - `proposals`: a partition has at most one ISR proposal in flight.
 //! - `fetches`: the high watermark and the ISR are derived only from fetches in the current leader epoch. A
 //!   follower that fetches at the log end stays in the ISR.
+//! - `world::planned_changes`: producers without idempotence lose and repeat records only through a failure.
 
 pub(super) mod backup;
 mod fetches;

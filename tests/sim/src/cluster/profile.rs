@@ -223,6 +223,8 @@ pub struct Profile {
     pub moves_leaders: bool,
     /// Whether the administrator only moves transaction coordinators.
     pub moves_coordinators: bool,
+    /// Whether the only disturbances are the administrator's commands and clean stops. Requires [`Emphasis::Faultless`].
+    pub only_planned_changes: bool,
     /// Whether one partition after another commits nothing for seconds, while the administrator does nothing.
     pub stalls: bool,
     /// Whether the administrator cordons brokers that stay.
@@ -320,6 +322,7 @@ impl Profile {
             coordinator_lag: 0,
             moves_leaders: false,
             moves_coordinators: false,
+            only_planned_changes: false,
             stalls: false,
             cordons: false,
             special_commands: None,
@@ -371,10 +374,40 @@ impl Profile {
             Emphasis::Churn if calm.leaving => Self { pause_ms: (500, 4_000), ..calm },
             Emphasis::Churn => Self { admin_ms: (100, 1_500), pause_ms: (500, 4_000), ..calm },
         };
+        profile.with_random_features(&mut random)
+    }
+
+    /// Adds cordons and transactions to some of the histories.
+    fn with_random_features(self, random: &mut Random) -> Self {
         // A run that moves leaders needs replicas everywhere, and a broker that leaves stays cordoned.
-        let cordons = !profile.moves_leaders && !profile.leaving && random.per_mille(300);
-        let transactions = random.per_mille(250) || profile.transactions;
-        Self { cordons, transactions, first_producer_epoch: random.pick(&[0, 32_760]), ..profile }
+        let cordons = !self.moves_leaders && !self.leaving && random.per_mille(300);
+        let transactions = random.per_mille(250) || self.transactions;
+        Self { cordons, transactions, first_producer_epoch: random.pick(&[0, 32_760]), ..self }
+    }
+
+    /// A profile in which no producer may lose or repeat a record: leaders move all the time, but nothing fails.
+    pub fn with_planned_changes(seed: u64) -> Self {
+        let mut random = Random::new(seed ^ 0x4a9d);
+        Self {
+            brokers: random.pick(&[3, 4]),
+            replicas: 3,
+            min_in_sync: 2,
+            lag_ms: 10_000,
+            latency_ms: random.pick(&[(1, 3), (2, 10), (5, 25)]),
+            pause_ms: (1_000, 5_000),
+            admin_ms: (100, 500),
+            image_lag: 0,
+            coordinator_lag: 0,
+            transactions: false,
+            only_planned_changes: true,
+            ..Self::with(seed, Emphasis::Faultless).without_faults(false)
+        }
+    }
+
+    /// Whether the administrator also moves leaders without waiting for their hand-overs. A leader that is replaced while it is
+    /// alive and unaware is the hardest case for replication, and failures alone cause it too rarely.
+    pub(super) fn forces_moves(&self) -> bool {
+        self.moves_leaders && self.emphasis != Emphasis::Faultless
     }
 
     /// See [`Emphasis::Coordinators`].

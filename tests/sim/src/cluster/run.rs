@@ -139,7 +139,9 @@ impl World {
         ];
         // They would take most of the time of a run that has no faults for them.
         let count = if self.profile.emphasis == Emphasis::Faultless { 1 } else { kinds.len() };
-        for kind in kinds.into_iter().take(count) {
+        let without_idempotence = [ProducerKind::All, ProducerKind::Leader].repeat(2);
+        let kinds = if self.profile.only_planned_changes { &without_idempotence } else { &kinds[..count] };
+        for &kind in kinds {
             self.add_client(|id, seed| Client::Producer(Box::new(Producer::new(id, kind, seed))));
         }
         for rack in 0..2 {
@@ -312,6 +314,7 @@ impl World {
             replicas: profile.replicas as i16,
             moves_leaders: profile.moves_leaders,
             moves_coordinators: profile.moves_coordinators,
+            forces_moves: profile.forces_moves(),
             cordons: profile.cordons,
             special_commands: profile.special_commands,
             pause_ms: profile.admin_ms,

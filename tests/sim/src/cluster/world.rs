@@ -13,6 +13,7 @@ mod eligible;
 mod group_members;
 mod last_known_isr;
 mod metadata_lag;
+mod planned_changes;
 mod queue;
 mod removals;
 mod stall_reports;
@@ -119,6 +120,7 @@ pub(super) struct World {
     stall_watch: stall_reports::StallWatch,
     last_requests: coordinators::LastRequests,
     damage: Damage,
+    planned_changes: planned_changes::PlannedChanges,
     queue: queue::QueueRun,
     pub(super) tiered: TieredRun,
     pub(super) backup: BackupRun,
@@ -157,6 +159,7 @@ impl World {
             stall_watch: stall_reports::StallWatch::default(),
             last_requests: BTreeMap::new(),
             damage: Damage::default(),
+            planned_changes: planned_changes::PlannedChanges::default(),
             queue: queue::QueueRun::default(),
             tiered: TieredRun::new(seed),
             backup: BackupRun::default(),
@@ -346,6 +349,7 @@ impl World {
         self.trace_batch(id, &input);
         if self.note_backup_input(&input) {
             self.note_late_commit(&input);
+            self.note_plain_batch(id, &input);
             self.note_coordinator_request(id, &input);
             self.note_queue_request(id, &input);
             self.note_tiered_fetch(id, &input);
@@ -401,6 +405,7 @@ impl World {
                 }
                 if let Response::Produce(outcome) = &response {
                     self.sim.trace(|| format!("{id} responds to batch {call:x}: {outcome:?}"));
+                    self.planned_changes.note_response(call, *outcome);
                 }
                 self.send(id.into(), to, Message::Response(call, response));
             }
@@ -440,6 +445,7 @@ impl World {
             ProcessObservation::Image(image) if image.end_offset() > self.newest_image.end_offset() => {
                 let before = std::mem::replace(&mut self.newest_image, Arc::clone(image));
                 self.note_doubtful(&before);
+                self.note_leader_changes(&before);
                 self.note_diverging(&before);
                 self.note_queue_changes(&before);
                 self.check_tiered_changes(&before);
@@ -597,6 +603,7 @@ impl World {
         self.sim.check(self.oracle.observe_client(client, observation));
         self.observe_tiered_client(client, observation);
         self.observe_deletion(observation);
+        self.check_plain_batches(observation);
         self.check_progress(client, observation);
         let happening = match observation {
             Observation::OffsetCommitted { .. } => Some(Happening::OffsetCommitted),

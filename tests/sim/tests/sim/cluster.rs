@@ -18,10 +18,11 @@ use odradek_sim::ViolationKind::{
     CommittedReadChanged, CommittedRecordLost, CompactedAboveRecoveryPoint, ConflictingIsrProposals, DamageMissed,
     DamageWithoutFault, DeletedRecordsReturned, EndOffsetFell, ExpiredTombstoneKept, FetchSessionDiffers,
     HangingTransaction, IncompleteReplicaEligible, InvalidIsr, LostLogElected, MarkerMissing, NeedlessUncleanElection,
-    NewestRecordRemoved, OutdatedMoveApplied, PartitionLeaderless, ReplacedCoordinatorAnswered, ReplicaNotInSync,
-    ReplicasDiffer, ShorterLogElected, SilentStall, SlowLinksDisruptQuorum, StaleFetchAccepted, TombstoneMissing,
-    TransactionFailedWithoutFault, TransactionIncomplete, TransactionStuck, UncommittedRecordRead,
-    UnfetchedRecordsCommitted, WrongBrokerEpochProposed, WrongBrokersFenced, WrongTransactionalOffset,
+    NewestRecordRemoved, OutdatedMoveApplied, PartitionLeaderless, RecordLostWithoutFailure,
+    RecordRepeatedWithoutFailure, ReplacedCoordinatorAnswered, ReplicaNotInSync, ReplicasDiffer, ShorterLogElected,
+    SilentStall, SlowLinksDisruptQuorum, StaleFetchAccepted, TombstoneMissing, TransactionFailedWithoutFault,
+    TransactionIncomplete, TransactionStuck, UncommittedRecordRead, UnfetchedRecordsCommitted,
+    WrongBrokerEpochProposed, WrongBrokersFenced, WrongTransactionalOffset,
 };
 use odradek_sim::cluster::{Emphasis, Planted, Profile, Refusals, SpecialCommands, run};
 use odradek_sim::groups::Profile as GroupProfile;
@@ -88,6 +89,25 @@ fn random_histories_keep_acknowledged_records_and_recover() {
     );
     let histories: Vec<_> = tallies.into_iter().map(|(seed, tally)| (profile_of(seed).emphasis, tally)).collect();
     crate::exemptions::check(&histories);
+}
+
+#[test]
+fn planned_changes_lose_and_repeat_no_record_of_producers_without_idempotence() {
+    use Happening::{BatchCheckedAcrossHandOver, CleanShutdown, HandedOver, Reassignment};
+    let expected: &[Happening] = &[HandedOver, BatchCheckedAcrossHandOver, CleanShutdown, Reassignment];
+    crate::histories::check_all(("ODRADEK_PLANNED_SEEDS", 6), Profile::with_planned_changes, run, &[expected]);
+}
+
+#[test]
+#[ignore = "minutes: make sim-mistakes"]
+fn every_planted_bug_about_hand_overs_is_found() {
+    find_planted_bugs_in(
+        Profile::with_planned_changes,
+        &[(
+            Planted::Partition(PartitionBug::HandOverWithoutWaiting),
+            &[RecordLostWithoutFailure, RecordRepeatedWithoutFailure],
+        )],
+    );
 }
 
 fn with_slow_flushes(seed: u64) -> Profile {

@@ -305,6 +305,7 @@ impl Connection {
         Some(match ErrorCode::from_code(response.error_code)? {
             ErrorCode::None => Ok(ProducedBatch { base_offset: response.base_offset, leader_epoch }),
             ErrorCode::OutOfOrderSequenceNumber => Err(ClientError::OutOfOrderSequence { leader_epoch }),
+            ErrorCode::NotLeaderOrFollower => Err(ClientError::NotLeader),
             ErrorCode::UnknownProducerId
             | ErrorCode::InvalidProducerEpoch
             | ErrorCode::TransactionAbortable

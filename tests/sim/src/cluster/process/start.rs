@@ -36,7 +36,7 @@ use super::requests::CLIENT_LISTENER;
 use super::{Node, Output, Process};
 use crate::cluster::folder::{CLEAN_SHUTDOWN, DATA, METADATA};
 use crate::cluster::message::rack_name;
-use crate::cluster::profile::{BackupProfile, Emphasis, Profile, TieredProfile};
+use crate::cluster::profile::{Emphasis, Profile};
 
 /// `unclean.recovery.timeout.ms`, far shorter than the default. Above the longest time that a broker needs to start
 /// and to report its logs, if nothing else breaks.
@@ -63,20 +63,15 @@ fn broker_settings(host: &Host) -> BrokerSettings {
         ("replica.lag.time.max.ms", profile.lag_ms as usize),
         ("transaction.abort.timed.out.transaction.cleanup.interval.ms", 1_000),
     ];
-    let mut configured = tiered_settings(profile);
+    let mut configured = profile.tiered_settings();
     configured.extend(settings.map(|(name, value)| (name.to_owned(), value.to_string())));
     BrokerSettings::parse(configured).expect("valid settings")
-}
-
-fn tiered_settings(profile: &Profile) -> BTreeMap<String, String> {
-    let overrides = profile.backup.iter().flat_map(BackupProfile::broker_settings);
-    profile.tiered.iter().flat_map(TieredProfile::broker_settings).chain(overrides).collect()
 }
 
 fn node_settings(profile: &Profile, begins_with_restore: bool) -> NodeSettings {
     let controller = ControllerSettings {
         unclean_recovery_timeout_ms: RECOVERY_TIMEOUT_MS as i64,
-        configured: Arc::new(tiered_settings(profile)),
+        configured: Arc::new(profile.tiered_settings()),
         ..ControllerSettings::default()
     };
     let QuorumSettings { min_response_bytes, .. } = QuorumSettings::default();

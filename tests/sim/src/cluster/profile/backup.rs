@@ -1,6 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 //! The settings of a run in which all topics have a backup, and the cluster or a topic is lost and restored.
 
+use std::collections::BTreeMap;
+
 use odradek_model::{BACKUP_ENABLE, BACKUP_HISTORY, DELETED_TOPIC_RETENTION, SPARSE_HISTORY, SPARSE_INTERVAL};
 
 use super::{Emphasis, Profile, QueueProfile, TieredProfile, TieredWorkload};
@@ -81,6 +83,12 @@ impl BackupProfile {
 }
 
 impl Profile {
+    /// The brokers' settings for tiered storage and backups.
+    pub(in crate::cluster) fn tiered_settings(&self) -> BTreeMap<String, String> {
+        let overrides = self.backup.iter().flat_map(BackupProfile::broker_settings);
+        self.tiered.iter().flat_map(TieredProfile::broker_settings).chain(overrides).collect()
+    }
+
     /// The profile of a seed with backups. Any 210 consecutive seeds combine each workload with each emphasis and each ending.
     pub fn of_backup_seed(seed: u64) -> Self {
         use Emphasis::{Calm, Churn, Disks, Elections, Network, Restarts};

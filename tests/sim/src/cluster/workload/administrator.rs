@@ -5,8 +5,8 @@ use std::collections::{BTreeMap, VecDeque};
 
 use odradek_metadata::{
     AlterReassignments, AlterSettings, BrokerSettingsScope, ControllerCommand, ControllerReply, CreatePartitions,
-    CreateTopics, DeleteTopics, ElectLeaders, ElectionKind, NewPartitions, NewTopic, Reassignment, ResourceChanges,
-    SettingOperation, SettingsResource, TopicReference, UnregisterBroker,
+    CreateTopics, DeleteTopics, ElectLeaders, ElectionKind, EndHandOvers, NewPartitions, NewTopic, Reassignment,
+    ResourceChanges, SettingOperation, SettingsResource, TopicReference, UnregisterBroker,
 };
 use odradek_model::{BrokerId, CORDONED_LOG_DIRS, MANAGED_TOPICS, TRANSACTIONS_TOPIC, TopicId, TopicIdPartition};
 use uuid::Uuid;
@@ -20,11 +20,16 @@ const TEMPORARY: &str = "temporary";
 /// The topic whose partitions have one replica each.
 pub(in crate::cluster) const SOLE: &str = "sole";
 const MAX_TEMPORARY: usize = 3;
+/// Chance per mille that a move does not wait for the hand-over, if the plan allows that.
+const FORCED_MOVES: u64 = 850;
+/// The time that a move leaves to its hand-over before the next one replaces it. It is often enough, but not always.
+const HAND_OVER_MS: u64 = 150;
 
 /// Names and values.
 pub(super) type Settings = Vec<(String, Option<String>)>;
 
 #[derive(Clone, PartialEq, Eq, Debug)]
+#[expect(clippy::struct_excessive_bools, reason = "each is there or not, whatever the others")]
 pub(in crate::cluster) struct Plan {
     /// Topics to create: name, replicas, settings.
     pub(in crate::cluster) topics: Vec<(String, i16, Settings)>,
@@ -38,6 +43,8 @@ pub(in crate::cluster) struct Plan {
     pub(in crate::cluster) moves_leaders: bool,
     /// Whether it only moves transaction coordinators.
     pub(in crate::cluster) moves_coordinators: bool,
+    /// Whether most of its moves do not wait for the hand-over.
+    pub(in crate::cluster) forces_moves: bool,
     /// Whether it cordons brokers that stay, and ends that again.
     pub(in crate::cluster) cordons: bool,
     pub(in crate::cluster) special_commands: Option<SpecialCommands>,
@@ -103,6 +110,7 @@ pub(in crate::cluster) struct Administrator {
     pending: BTreeMap<CallId, Pending>,
     /// Commands that follow the current one at once.
     queued: VecDeque<(ControllerCommand, AdminCommand)>,
+    next_queued: u64,
     next_change: u64,
     /// Temporary topics that were ever created.
     temporary: u32,
@@ -121,6 +129,7 @@ impl Administrator {
             metadata: ClientMetadata::with_journals(client, seed),
             pending: BTreeMap::new(),
             queued: VecDeque::new(),
+            next_queued: 0,
             next_change: 0,
             temporary: 0,
             security_changes: 0,
@@ -189,12 +198,18 @@ impl Administrator {
     pub(super) fn wake(&mut self, now: u64, brokers: usize) -> Vec<ClientOutput> {
         let mut outputs = Vec::new();
         self.metadata.refresh(now, brokers, &mut outputs);
-        if self.pending.is_empty() {
+        if self.pending.is_empty() && now >= self.next_queued {
             if let Some(index) = self.is_created.iter().position(|is_created| !is_created) {
                 let (name, replicas, settings) = self.plan.topics[index].clone();
                 let command = self.new_topic(name, self.plan.partitions, replicas, settings);
                 self.send(brokers, command, Pending::Topic(index), &mut outputs);
             } else if let Some((command, kind)) = self.queued.pop_front().filter(|_| self.is_active) {
+                if matches!(
+                    (&command, self.queued.front()),
+                    (ControllerCommand::ElectLeaders(_), Some((ControllerCommand::AlterReassignments(_), _)))
+                ) {
+                    self.next_queued = now + HAND_OVER_MS;
+                }
                 self.send(brokers, command, Pending::Command(kind), &mut outputs);
             } else if self.is_active && now >= self.next_change {
                 let (low, high) = self.plan.pause_ms;
@@ -390,6 +405,12 @@ impl Administrator {
         self.queued.push_back((reassign(topic, partition, Some(replicas)), AdminCommand::Reassignment));
         let (kind, partitions) = (ElectionKind::Preferred, Some(vec![(topic.to_owned(), partition)]));
         self.queued.push_back((ControllerCommand::ElectLeaders(ElectLeaders { kind, partitions }), election));
+        if self.plan.forces_moves && self.metadata.random.per_mille(FORCED_MOVES) {
+            let known = self.metadata.partitions.values().filter(|known| known.topic.as_str() == topic);
+            let forced = known.map(|known| known.key).filter(|key| key.partition == partition).collect();
+            let command = ControllerCommand::EndHandOvers(EndHandOvers { forced, cancelled: Vec::new() });
+            self.queued.push_back((command, AdminCommand::Other));
+        }
     }
 
     /// Up to `count` brokers in random order, without the one that leaves.

@@ -434,7 +434,7 @@ impl TransactionalProducer {
                         outputs = batches.acknowledge(call, key, produced);
                         self.batches.retain(|_, batches| !batches.is_empty());
                     }
-                    Err(ClientError::Retriable) => {
+                    Err(ClientError::Retriable | ClientError::NotLeader) => {
                         self.retry_batch(now, key, call);
                         if self.reuses_sequences() && self.metadata.random.per_mille(ABORTS_BEFORE_RETRY) {
                             self.phase = Phase::Draining;

@@ -232,6 +232,7 @@ impl World {
 
     pub(super) fn fail_call(&mut self, call: CallId) {
         let Some(calling) = self.calls.remove(&call) else { return };
+        self.planned_changes.note_failed_call(call);
         match calling.caller {
             Endpoint::Broker(broker) => {
                 self.give(ProcessId { broker, incarnation: calling.incarnation }, Input::CallFailed(call));
