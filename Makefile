@@ -160,6 +160,10 @@ check-clients: setup-clients ## 10,000 records with Java's console tools, kcat a
 check-failover: setup-clients ## Three brokers, 20 kills, librdkafka and Java's client: nothing acknowledged is lost.
 	tools/checks/run failover $(ARGS)
 
+.PHONY: check-hand-over
+check-hand-over: setup-clients ## 100 planned changes of leader and a rolling restart, without idempotence: nothing is lost or repeated; checks the pause.
+	tools/checks/run hand-over $(ARGS)
+
 .PHONY: check-clients-failover
 check-clients-failover: setup-clients ## Five clients with default settings, 20 kills: how long their partitions stand still; ARGS=--help for more.
 	$(DIST_BUILD) odradek-failover

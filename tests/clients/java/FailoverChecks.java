@@ -27,7 +27,8 @@ import org.apache.kafka.common.serialization.ByteArraySerializer;
  * Runs a producer and a group of two consumers of the Java client while the caller kills brokers, until the stop file exists.
  * Then all acknowledged records must be in the log, once, at their acknowledged offsets, and in order within each key, and
  * the group must have read all records.
- * Arguments: bootstrap servers, topic, stop file. Prints a summary.
+ * Arguments: bootstrap servers, topic, stop file, and optionally the value of `acks` for a producer without idempotence, whose
+ * order is not checked. Prints a summary.
  */
 public final class FailoverChecks {
     private static final int KEYS = 17;
@@ -35,6 +36,8 @@ public final class FailoverChecks {
     private final String bootstrap;
     private final String topic;
     private final Path stopFile;
+    /** Null if the producer is idempotent. */
+    private final String plainAcks;
     /** The places of acknowledged records by their numbers, and the errors of failed ones. */
     private final Map<Integer, Place> acknowledged = new HashMap<>();
     private final List<String> failed = new ArrayList<>();
@@ -49,14 +52,15 @@ public final class FailoverChecks {
 
     private record Place(int partition, long offset) {}
 
-    private FailoverChecks(String bootstrap, String topic, Path stopFile) {
+    private FailoverChecks(String bootstrap, String topic, Path stopFile, String plainAcks) {
         this.bootstrap = bootstrap;
         this.topic = topic;
         this.stopFile = stopFile;
+        this.plainAcks = plainAcks;
     }
 
     public static void main(String[] args) throws Exception {
-        new FailoverChecks(args[0], args[1], Path.of(args[2])).run();
+        new FailoverChecks(args[0], args[1], Path.of(args[2]), args.length > 3 ? args[3] : null).run();
     }
 
     private void run() throws Exception {
@@ -72,6 +76,7 @@ public final class FailoverChecks {
                 require(failed.isEmpty(), failed.size() + " records failed, first " + failed);
                 require(acknowledged.size() == sent, acknowledged.size() + " of " + sent + " records acknowledged");
             }
+            awaitCommit(sent);
             Map<Integer, Long> ends = checkRecords(sent);
             long deadline = System.currentTimeMillis() + DEADLINE_MS;
             while (!hasReadTo(ends)) {
@@ -94,8 +99,8 @@ public final class FailoverChecks {
         int number = 0;
         Properties properties = new Properties();
         properties.put("bootstrap.servers", bootstrap);
-        properties.put("acks", "all");
-        properties.put("enable.idempotence", true);
+        properties.put("acks", plainAcks == null ? "all" : plainAcks);
+        properties.put("enable.idempotence", plainAcks == null);
         properties.put("linger.ms", 2);
         properties.put("reconnect.backoff.ms", 10);
         properties.put("reconnect.backoff.max.ms", 100);
@@ -129,7 +134,7 @@ public final class FailoverChecks {
 
     private void readAsMember() {
         Map<String, Object> settings = Map.of("session.timeout.ms", 10_000, "heartbeat.interval.ms", 500);
-        try (KafkaConsumer<byte[], byte[]> consumer = consumer("java-movers", settings)) {
+        try (KafkaConsumer<byte[], byte[]> consumer = consumer(plainAcks == null ? "java-movers" : topic, settings)) {
             Map<TopicPartition, OffsetAndMetadata> own = new HashMap<>();
             consumer.subscribe(List.of(topic), new ConsumerRebalanceListener() {
                 @Override
@@ -173,6 +178,20 @@ public final class FailoverChecks {
         return ends.entrySet().stream().allMatch(end -> next.getOrDefault(end.getKey(), 0L) >= end.getValue());
     }
 
+    /** Waits until consumers can see this number of records. With `acks=1`, the last ones may not be committed yet. */
+    private void awaitCommit(int sent) throws InterruptedException {
+        long deadline = System.currentTimeMillis() + DEADLINE_MS;
+        try (KafkaConsumer<byte[], byte[]> consumer = consumer("java-checker", Map.of())) {
+            List<TopicPartition> partitions = consumer.partitionsFor(topic).stream()
+                    .map(info -> new TopicPartition(topic, info.partition()))
+                    .toList();
+            while (consumer.endOffsets(partitions).values().stream().mapToLong(Long::longValue).sum() < sent) {
+                require(System.currentTimeMillis() < deadline, "the log has fewer than the " + sent + " acknowledged records");
+                Thread.sleep(20);
+            }
+        }
+    }
+
     /** Reads and checks all records. Returns the end offset of each partition. */
     private Map<Integer, Long> checkRecords(int sent) {
         Map<Integer, Long> ends = new HashMap<>();
@@ -201,7 +220,7 @@ public final class FailoverChecks {
                     Place before = places.put(number, place);
                     require(before == null, "record " + number + " is a duplicate: at " + before + " and " + place);
                     Integer last = lastOfKey.put(key, number);
-                    require(last == null || last < number, "record " + number + " is after record " + last);
+                    require(plainAcks != null || last == null || last < number, "record " + number + " is after record " + last);
                 }
             }
         }

@@ -342,6 +342,8 @@ SPEED = [
     Check("check-clients-failover", "make check-clients-failover", 6, days=14, needs=GO, needs_idle_machine=True, evidence="",
           setup="make setup-clients && tools/setup/failover-writers", build=f"{DIST_BUILD} odradek-failover",
           failure=r"^odradek-failover: "),
+    Check("check-hand-over", "make check-hand-over", 4, days=14, needs_idle_machine=True,
+          setup="make setup-clients", build=f"cargo_test --no-run --test clients && {DIST_BUILD}"),
     Check("check-isolation", "make check-isolation", 25, days=14, needs_idle_machine=True, evidence="",
           setup="make setup-base", build="build_dist odradek-broker odradek-isolation",
           failure=r"^\d+/\d+ (?!.*: ok$)|^odradek-isolation: "),

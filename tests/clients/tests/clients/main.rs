@@ -12,6 +12,7 @@ mod exactly_once;
 mod failover;
 mod files;
 mod franz_go;
+mod hand_over;
 mod kcat;
 mod kill;
 mod native;

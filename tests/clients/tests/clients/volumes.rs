@@ -6,7 +6,7 @@ mod audit;
 mod backups;
 mod bucket;
 mod case;
-mod client;
+pub(crate) mod client;
 mod cluster;
 mod damage;
 mod damaged_object;

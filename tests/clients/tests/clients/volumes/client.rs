@@ -57,7 +57,7 @@ pub(super) struct ShareSession<'a> {
 }
 
 /// Connections to the brokers of a cluster. A method makes one attempt, and fails for any error code.
-pub(super) struct Client {
+pub(crate) struct Client {
     addresses: Vec<SocketAddr>,
     connections: BTreeMap<i32, TcpStream>,
     turn: usize,
@@ -65,7 +65,7 @@ pub(super) struct Client {
 
 impl Client {
     /// The position of an address is the id of its broker.
-    pub(super) fn new(addresses: Vec<SocketAddr>) -> Self {
+    pub(crate) fn new(addresses: Vec<SocketAddr>) -> Self {
         Self { addresses, connections: BTreeMap::new(), turn: 0 }
     }
 
@@ -148,7 +148,7 @@ impl Client {
         Ok(topics.into_iter().collect())
     }
 
-    pub(super) fn leader(&mut self, topic: &str) -> Result<i32> {
+    pub(crate) fn leader(&mut self, topic: &str) -> Result<i32> {
         let broker = self.resolve(To::Any)?;
         let leader = self.topics(broker)?.get(topic).with_context(|| format!("{topic} is unknown"))?.leader;
         ensure!(leader >= 0, "{topic} has no leader");
@@ -195,7 +195,7 @@ impl Client {
     }
 
     /// Begins to move the partition to these brokers.
-    pub(super) fn reassign(&mut self, topic: &str, replicas: &[i32]) -> Result<()> {
+    pub(crate) fn reassign(&mut self, topic: &str, replicas: &[i32]) -> Result<()> {
         let body = FrameWriter::default().int32(REQUEST_TIMEOUT_MS).compact_topic(topic).compact_length(1).int32(0);
         let body = replicas.iter().copied().fold(body.compact_length(replicas.len()), FrameWriter::int32);
         let response = self.call_flexible(To::Any, (45, 0), &body.no_tags().no_tags())?;
