@@ -5,7 +5,7 @@ mod access;
 pub(super) mod connect;
 mod limits;
 pub(super) mod services;
-mod states;
+pub(super) mod states;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -28,6 +28,8 @@ pub(super) struct Expectations {
     pub(super) may_restart: bool,
     /// The uid of the pod that has to keep running, because its restart waits for a maintenance window.
     pub(super) deferred_pod: Option<String>,
+    /// The [`states::restore_request`] with which the data was restored.
+    pub(super) restore_request: Value,
     pub(super) clients: Clients,
     /// The topics and groups with their ids.
     ids: BTreeMap<(Kind, String), String>,
@@ -98,7 +100,7 @@ impl Expectations {
 
     /// Checks that the operator has reached the state that the specs describe.
     pub(super) async fn check_converged(&self, now: &Snapshot) -> Result<()> {
-        states::check_cluster(now)?;
+        states::check_cluster(now, &self.restore_request)?;
         states::check_waiting(now, self.deferred_pod.is_some())?;
         for member in &now.resources.members {
             states::check_member(now, member).with_context(|| describe(member))?;
@@ -126,6 +128,7 @@ impl Expectations {
             owners: owners.map(|member| uid(member).to_owned()).collect(),
             clients: self.clients.after(&now, self.has_lost_volume(&now)),
             deferred_pod: self.deferred_pod.take(),
+            restore_request: self.restore_request.take(),
             resources: now.resources,
             ..Self::default()
         };

@@ -13,6 +13,9 @@ use super::resources::{CLAIM, CLUSTER, Kind, Namespace, Namespaces, is_deleted, 
 /// The states of a resource that the brokers know as its spec describes it. Our kubelet gives them a new CA at once.
 pub(super) const WORKING: [&str; 3] = ["Ready", "NoAuthorization", "WaitingForTrust"];
 
+/// The states of a Cluster whose broker runs its spec. Only a problem with the bucket or with a restore may be left.
+const ROLLED_OUT: [&str; 5] = ["Ready", "BucketSecretMissing", "BucketConflict", "BackupFailing", "RestoreIgnored"];
+
 /// A Cluster with the Topics, Groups and Users that refer to its namespace.
 #[derive(Clone, Default)]
 pub(super) struct Resources {
@@ -53,9 +56,13 @@ impl Resources {
         items(&self.cluster["spec"]["listeners"]).any(|listener| listener["authentication"]["type"] == "scram-sha-512")
     }
 
+    pub(super) fn is_rolled_out(&self) -> bool {
+        ROLLED_OUT.contains(&state(&self.cluster))
+    }
+
     /// Whether nothing about the Cluster can keep its services and its Connect from being ready.
     pub(super) fn is_healthy(&self) -> bool {
-        state(&self.cluster) == "Ready" && self.accepts_passwords()
+        self.is_rolled_out() && self.accepts_passwords()
     }
 
     /// The admitted resources for a topic, group or user.
@@ -128,6 +135,6 @@ impl Snapshot {
     }
 
     pub(super) fn enforces_acls(&self) -> bool {
-        state(&self.resources.cluster) == "Ready" && !self.resources.cluster["spec"]["authorization"].is_null()
+        self.resources.is_rolled_out() && !self.resources.cluster["spec"]["authorization"].is_null()
     }
 }

@@ -4,22 +4,31 @@
 use std::collections::BTreeSet;
 
 use anyhow::{Context as _, Result, ensure};
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use super::limits;
 use crate::histories::features::Feature;
 use crate::histories::resources::{
     BUCKET_KEY, BUCKET_SECRET, CLUSTER, GROUP_SETTING, Kind, TOPIC_SETTING, UNKNOWN_ZONE, VALID_KEY, condition,
-    describe, file, is_deleted, is_true, items, name, state, text,
+    describe, file, is_deleted, is_true, items, name, state, text, uid,
 };
 use crate::histories::snapshot::{Snapshot, WORKING, subject};
 
-pub(super) fn check_cluster(now: &Snapshot) -> Result<()> {
-    let cluster = &now.resources.cluster;
+/// `request` is the [`restore_request`] with which the data was restored, if there was one.
+pub(super) fn check_cluster(now: &Snapshot, request: &Value) -> Result<()> {
+    let (cluster, is_rolled_out) = (&now.resources.cluster, now.resources.is_rolled_out());
+    let bucket = check_bucket(now)?;
+    let is_ignored = cluster["spec"]["restoreFrom"].is_object() && restore_request(cluster) != *request;
+    let restored = condition(cluster, "Restored");
+    ensure!(!is_ignored || restored["status"] != "True", "a restore that has not happened is reported as {restored}");
     let expected = match &cluster["spec"] {
         spec if spec["paused"] == true => "Paused",
         spec if spec["template"]["pod"].is_object() => "PodRefused",
         spec if spec["maintenance"]["timeZone"] == UNKNOWN_ZONE => "InvalidMaintenance",
+        _ if bucket == "SecretMissing" => "BucketSecretMissing",
+        _ if bucket == "Conflict" => "BucketConflict",
+        _ if bucket == "StoreError" && condition(cluster, "BackedUp")["reason"] == "Behind" => "BackupFailing",
+        _ if is_ignored => "RestoreIgnored",
         _ => "Ready",
     };
     ensure!(state(cluster) == expected, "expected {expected}: {}", describe(cluster));
@@ -28,11 +37,17 @@ pub(super) fn check_cluster(now: &Snapshot) -> Result<()> {
         items(&now.bootstrap_service["spec"]["ports"]).map(|port| port["port"].as_i64()).collect();
     let ports = items(&now.broker.pod["spec"]["containers"][0]["ports"]).filter(|port| port["name"] != "http-9404");
     let of_pod: BTreeSet<_> = ports.map(|port| port["containerPort"].as_i64()).collect();
-    let fits = if expected == "Ready" { of_service == of_pod } else { of_service.is_superset(&of_pod) };
+    let fits = if is_rolled_out { of_service == of_pod } else { of_service.is_superset(&of_pod) };
     ensure!(fits, "the Service has the ports {of_service:?}, the pod {of_pod:?}");
     let is_applied = now.broker.for_passwords.is_some() == now.resources.accepts_passwords();
-    ensure!(expected != "Ready" || is_applied, "the Cluster is ready, but its broker has other listeners");
-    check_bucket(now)
+    ensure!(!is_rolled_out || is_applied, "the Cluster is ready, but its broker has other listeners");
+    Ok(())
+}
+
+/// The resource that asks for a restore, with the fields that select the backup and the moment.
+pub(in crate::histories) fn restore_request(cluster: &Value) -> Value {
+    let fields = ["url", "clusterName", "clusterId", "snapshot", "at", "newest"];
+    json!([uid(cluster), fields.map(|field| &cluster["spec"]["restoreFrom"][field])])
 }
 
 /// Checks that the status reports a wait for a maintenance window exactly if there is one.
@@ -47,11 +62,12 @@ pub(super) fn check_waiting(now: &Snapshot, is_deferred: bool) -> Result<()> {
     Ok(())
 }
 
-fn check_bucket(now: &Snapshot) -> Result<()> {
+/// Returns the reason of the condition `BucketReady`.
+fn check_bucket(now: &Snapshot) -> Result<&'static str> {
     let cluster = &now.resources.cluster;
     let is_wanted = cluster["spec"]["bucket"].is_object();
     ensure!(
-        state(cluster) != "Ready" || now.broker.has_bucket == is_wanted,
+        !now.resources.is_rolled_out() || now.broker.has_bucket == is_wanted,
         "the Cluster is ready, but its broker has another store"
     );
     let expected = match now.secret(cluster, BUCKET_SECRET) {
@@ -63,7 +79,7 @@ fn check_bucket(now: &Snapshot) -> Result<()> {
     };
     let found = condition(cluster, "BucketReady");
     ensure!(text(&found["reason"]) == expected, "expected {expected:?} for the bucket: {found}");
-    Ok(())
+    Ok(expected)
 }
 
 /// The states that are true for a resource, apart from a conflict. They follow from the specs and from the broker.
@@ -97,7 +113,7 @@ fn true_states(now: &Snapshot, member: &Value) -> Vec<&'static str> {
         let step = text(&resources.cluster["metadata"]["annotations"]["odradek.dev/replace-clients-ca"]);
         states.extend((!step.is_empty() && spec["authentication"]["type"] == "tls").then_some("WaitingForTrust"));
     }
-    let is_held_up = now.namespaces.has(Feature::Listeners) && state(&resources.cluster) != "Ready";
+    let is_held_up = now.namespaces.has(Feature::Listeners) && !resources.is_rolled_out();
     states.extend((has_password && is_held_up).then_some("WaitingForListener"));
     if member["kind"] == "User" {
         states.retain(|state| *state != "Ready" || now.broker.checks_acls);

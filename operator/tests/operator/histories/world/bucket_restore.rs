@@ -16,6 +16,7 @@ use super::{QUIET_TIME, World, retry, until_deleted};
 use crate::histories::actions::{
     BucketRestore, ClusterEdit, ConnectAction, Credentials, Edit, RestoreMistake, SavedSecrets,
 };
+use crate::histories::checks::states::restore_request;
 use crate::histories::features::Feature;
 use crate::histories::inventory::{Inventory, run_command};
 use crate::histories::logins::Credential;
@@ -110,6 +111,8 @@ impl World {
             Box::pin(self.correct(&original, mistake)).await?;
         }
         self.until_cluster(|cluster| is_true(cluster, "Restored")).await.context("the restore does not end")?;
+        let restored = self.namespaces.home(Kind::Cluster).get(CLUSTER).await?.context("no Cluster")?;
+        self.home().restore_request = restore_request(&restored);
         Box::pin(self.check_retention_is_kept(&original)).await?;
         self.settle().await?;
         Box::pin(self.check_restored(&original)).await?;
