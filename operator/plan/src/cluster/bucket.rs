@@ -169,7 +169,7 @@ impl ObservedBucket {
             .map(|name| format!("`{name}: \"{}\"`", report.conflict_id));
         let (restore, further_loss) = if self.has_backup {
             (
-                "restore the backup into a new Cluster, with spec.restoreFrom.clusterId set to status.clusterId; as a last resort, ",
+                "restore the backup into a new Cluster, with spec.restoreFrom.clusterId set to status.clusterId; ",
                 ", and the newer backup of all topics that are not tiered",
             )
         } else {
@@ -177,9 +177,9 @@ impl ObservedBucket {
         };
         Some(format!(
             "uploads and deletions have stopped: {}; if a copy of this cluster has used the bucket, stop that copy permanently, \
-             and add the annotation {resume}; if this cluster has lost its volumes or runs on older ones, {restore}add the \
-             annotation {adopt}, which takes the tiered records from the bucket, and gives up the records that this cluster \
-             has written at the same offsets{further_loss}{}",
+             and add the annotation {resume}; if this cluster has lost its volumes or runs on older ones, {restore}as a \
+             last resort, add the annotation {adopt}, which takes the tiered records from the bucket, and gives up the \
+             records that this cluster has written at the same offsets{further_loss}{}",
             quote(&report.conflict_reason),
             self.problems()
         ))

@@ -9,7 +9,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
 use k8s_openapi::jiff::Timestamp;
 use odradek_crds::backup::{RestoreFrom, RestorePolicy, RestoreStatus};
 use odradek_crds::bucket::Bucket;
-use odradek_crds::{Cluster, ClusterStatus};
+use odradek_crds::{Cluster, ClusterStatus, DeletionPolicy};
 use serde_json::json;
 
 use super::broker_settings::BrokerSettings;
@@ -134,7 +134,12 @@ pub(super) fn how_to_begin_again(cluster: &Cluster) -> String {
         cluster.spec.backup.as_ref().is_some_and(|backup| backup.restore == Some(RestorePolicy::Automatic));
     let change =
         if is_automatic || cluster.spec.restore_from.is_some() { "" } else { ", with spec.backup.restore: Automatic" };
-    format!("to restore its backup, delete this Cluster and any claims that it still has, and create it again{change}")
+    // With the policy `Delete`, the deletion would take the CAs and the list of known users with it.
+    let precaution = match cluster.deletion_policy() {
+        DeletionPolicy::Delete => "set spec.deletionPolicy to Retain so that the CAs are kept, then ",
+        DeletionPolicy::Retain => "",
+    };
+    format!("{precaution}delete this Cluster and any claims that it still has, and create it again{change}")
 }
 
 /// Why `spec.config` must not replace the restored settings yet.
@@ -148,7 +153,7 @@ pub fn settings_refusal(cluster: &Cluster, settings: &BrokerSettings, view: &Clu
     let annotation = confirmation::missing_annotation(cluster, &change)?;
     let message = format!(
         "spec.config: the default of {} differs from the backup, and could delete restored records; use the value of \
-         the former Cluster, or accept the loss with the annotation {annotation}",
+         the former Cluster; as a last resort, accept the loss of these records with the annotation {annotation}",
         settings.deleting_default(view)?
     );
     Some(PhaseFailure { reason: WOULD_DELETE_RECORDS, message, stalled: true })
@@ -229,14 +234,21 @@ pub fn has_started_empty(cluster: &Cluster, next: &ClusterStatus) -> bool {
 fn describe_progress(cluster: &Cluster, view: &ClusterView, restore: &RestoreView) -> NewCondition {
     if view.tiered_storage.as_ref().is_some_and(|bucket| bucket.conflict_id.is_some()) {
         let message = format!(
-            "the brokers have no data, but the bucket contains snapshots with their cluster id, so they do not start empty; {}",
+            "the brokers have no data, but the bucket contains snapshots with their cluster id, so they do not start empty; \
+             to restore that backup, {}",
             how_to_begin_again(cluster)
         );
         return new_condition(CONDITION, false, BLOCKED, message);
     }
     if let Some(problem) = &restore.problem {
+        // The brokers name fields of the Cluster in their questions, but not in the errors of a store or a snapshot.
+        let fields = match cluster.spec.restore_from {
+            _ if problem.contains("spec.") => "",
+            Some(_) => "check spec.bucket and spec.restoreFrom, which can still be corrected: ",
+            None => "check spec.bucket, which can still be corrected: ",
+        };
         // The problem ends with the next step, so it may be longer than other quotes.
-        return new_condition(CONDITION, false, BLOCKED, problem.replace(char::is_control, " "));
+        return new_condition(CONDITION, false, BLOCKED, format!("{fields}{}", problem.replace(char::is_control, " ")));
     }
     let (activity, unit) = match restore.stage.as_str() {
         "Copying" if restore.total == 0 => ("looking for the backup", ""),

@@ -83,7 +83,7 @@ pub fn validate(cluster: &Cluster, observed: &ObservedCluster, operator: &Operat
     let external_hosts = external.bootstrap_hosts();
     let mut brokers = resolve_brokers(&set, &settings, &storage, &images, &external);
     let bucket_url = bucket::assign(cluster, observed, &mut brokers, &mut errors);
-    advise_restore(cluster, &mut brokers);
+    advise_restore(cluster, &set.cluster_id, &mut brokers);
     let pause = pause(cluster);
     if pause == Pause::Everything {
         // There will be no new ones.
@@ -258,7 +258,7 @@ fn resolve_brokers(
 }
 
 /// If all volumes are gone, no broker can be refilled from another one, but the backup still has the records.
-fn advise_restore(cluster: &Cluster, brokers: &mut [Broker]) {
+fn advise_restore(cluster: &Cluster, cluster_id: &str, brokers: &mut [Broker]) {
     let is_gone = |broker: &Broker| {
         broker.volume_fault.as_ref().is_some_and(|fault| [volume::MISSING, volume::LOST].contains(&fault.reason))
     };
@@ -267,10 +267,10 @@ fn advise_restore(cluster: &Cluster, brokers: &mut [Broker]) {
     }
     for fault in brokers.iter_mut().filter_map(|broker| broker.volume_fault.as_mut()) {
         fault.message = format!(
-            "all volumes of this Cluster are gone; if they cannot be brought back, then {}, which loses what was written after \
-             status.backup.recoveryPoint. {}",
-            restore::how_to_begin_again(cluster),
-            fault.message
+            "all volumes of this Cluster are gone; bring them back if you can, with the annotation {}: {cluster_id} on each \
+             claim; as a last resort, restore the backup, which loses what was written after status.backup.recoveryPoint: {}",
+            names::CLUSTER_ID_ANNOTATION,
+            restore::how_to_begin_again(cluster)
         );
     }
 }

@@ -154,7 +154,10 @@ fn the_condition_shows_the_progress_the_obstacle_and_the_losses() {
     let loading = RestoreView { done: 2, total: 5, ..stage("Loading") };
     assert_eq!(restored(Some(loading)), "False/Restoring: loading the metadata: 2 of 5 records");
     let blocked = RestoreView { problem: Some("access\u{1b}denied".into()), ..stage("Copying") };
-    assert_eq!(restored(Some(blocked)), "False/Blocked: access denied");
+    assert_eq!(
+        restored(Some(blocked)),
+        "False/Blocked: check spec.bucket and spec.restoreFrom, which can still be corrected: access denied"
+    );
     let done = RestoreView {
         source_cluster_id: "old".into(),
         snapshot: 7,
@@ -201,8 +204,8 @@ fn a_cluster_with_a_backup_looks_for_its_name_and_stalls_on_a_question() {
         let policy = config.restore_from.unwrap().policy;
         assert_eq!((policy.mode, policy.ignored[0].as_str()), (mode, "old"));
 
-        let question = RestoreView { problem: Some("which one?".into()), ..stage("Copying") };
-        assert_eq!(next(&mut cluster, &answered(Some(question)), "Stalled"), "True/RestoreBlocked: which one?");
+        let question = RestoreView { problem: Some("set spec.backup".into()), ..stage("Copying") };
+        assert_eq!(next(&mut cluster, &answered(Some(question)), "Stalled"), "True/RestoreBlocked: set spec.backup");
         assert_eq!(next(&mut cluster, &answered(None), "Restored"), "", "it has started empty");
     }
 }

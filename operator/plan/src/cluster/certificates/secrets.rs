@@ -102,9 +102,9 @@ impl SecretWriter<'_> {
                 return Ok(Some(live));
             }
             let message = format!(
-                "Secret {} was restored, but not the volumes of its Kafka cluster; restore their claims; or restore \
-                 a backup, with spec.backup.restore: Automatic or with spec.restoreFrom; as a last resort, delete the \
-                 Secret to start with empty volumes and a new CA",
+                "Secret {} was restored, but not the volumes of its Kafka cluster; restore their claims; or set \
+                 spec.backup.restore to Automatic to restore its backup, or name another one in spec.restoreFrom; as a last \
+                 resort, delete the Secret, which gives up the CA that clients trust, and lets the Cluster start without it",
                 live.name_any()
             );
             return Err(PhaseFailure { reason: VOLUMES_NOT_RESTORED, message, stalled: true });
