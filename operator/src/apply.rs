@@ -50,14 +50,20 @@ pub enum ApplyError {
 
 /// Converts the error of a write into the failure of a phase.
 pub(crate) fn phase_failure(error: &ApplyError) -> PhaseFailure {
-    let (reason, stalled) = match error {
+    let (reason, next_step) = match error {
         ApplyError::Ownership(error) => return error.into(),
         // Forbidden and Invalid do not go away by retrying.
-        ApplyError::Call(call) if matches!(call.code(), Some(403 | 422)) => ("Rejected", true),
-        ApplyError::Call(call) if call.is_conflict() => (WRITE_CONFLICT, false),
-        ApplyError::Call(_) => ("ApiServerUnavailable", false),
+        ApplyError::Call(call) if call.code() == Some(403) => (
+            "Rejected",
+            "; change the quota or the policy that forbids this, or give the operator the permissions of its chart",
+        ),
+        ApplyError::Call(call) if call.code() == Some(422) => {
+            ("Rejected", "; correct spec.template, or whichever field of the spec contains this value")
+        }
+        ApplyError::Call(call) if call.is_conflict() => (WRITE_CONFLICT, ""),
+        ApplyError::Call(_) => ("ApiServerUnavailable", ""),
     };
-    PhaseFailure { reason, message: error.to_string(), stalled }
+    PhaseFailure { reason, message: format!("{error}{next_step}"), stalled: !next_step.is_empty() }
 }
 
 /// Whether the live object has all desired fields. Additional fields are ignored, and quantities are compared by

@@ -14,6 +14,8 @@ use odradek_plan::cluster::reference::ClusterState;
 use odradek_plan::cluster::validated::ValidatedCluster;
 use odradek_plan::cluster::{ObservedCluster, settings, validate as clusters};
 use odradek_plan::failure::ValidationError;
+use odradek_plan::managed::settings::INVALID_NEXT_STEP;
+use odradek_plan::user::validate::INVALID_ACL_NEXT_STEP;
 use odradek_plan::{group, topic, user};
 use serde_json::{Map, Value, json};
 
@@ -155,7 +157,9 @@ pub(crate) fn setting(kind: Kind, name: &str, value: &Value) -> Result<(), Strin
     let spec = json!({"clusterRef": {"name": "cluster"}, "config": {name: value}});
     let checked = first_refusal(&resource::new(kind, "name", None, spec), &format!("spec.config[{name:?}]"));
     // The list of all settings is too long for a line of a report.
-    checked.map_err(|problem| problem.split("; known:").next().unwrap_or_default().to_owned())
+    checked.map_err(|problem| {
+        problem.trim_end_matches(INVALID_NEXT_STEP).split("; known:").next().unwrap_or_default().to_owned()
+    })
 }
 
 /// Whether the brokers create the topic for themselves, so that no Topic may have its name.
@@ -174,6 +178,7 @@ pub fn acl_rule(rule: &Value) -> Result<(), String> {
         "authorization": {"type": "simple", "acls": [rule]},
     });
     first_refusal(&resource::new(Kind::User, "user", None, spec), "spec.authorization.acls[0]")
+        .map_err(|problem| problem.trim_end_matches(INVALID_ACL_NEXT_STEP).to_owned())
 }
 
 /// Whether a rule for this type of resource can have the operation, as in the rule of `AclRule`.

@@ -50,6 +50,11 @@ pub fn stalled(reason: &str, message: &str) -> Vec<NewCondition> {
     ]
 }
 
+/// The message for a request that the brokers have rejected permanently.
+pub(crate) fn rejected_by_brokers(error: &str) -> String {
+    format!("{error}; correct the spec, or the setting of the Cluster that forbids it")
+}
+
 /// The operator changes nothing. `Ready` keeps its value.
 pub fn paused(previous: &[Condition], message: &str) -> Vec<NewCondition> {
     let known = conditions::find(previous, "Ready").filter(|ready| ready.status != ConditionStatus::Unknown.as_str());

@@ -55,6 +55,8 @@ pub(super) async fn try_pod(
 }
 
 fn refused(cause: &str) -> PhaseFailure {
-    let message = format!("{cause}; the current pod is kept until the spec or the policy is corrected");
+    let message = format!(
+        "{cause}; correct spec.template.pod or spec.resources, or the policy that rejects the pod; until then, the current pod is kept"
+    );
     PhaseFailure { reason: REFUSED, message, stalled: true }
 }

@@ -202,8 +202,8 @@ async fn delete_volumes(
         stalled: false,
         reason: status::VOLUME_MOUNTED,
         message: format!(
-            "pod {pod} mounts PersistentVolumeClaim {claim}, which has to be deleted; delete the pod, or set \
-             spec.deletionPolicy to Retain to keep the volume"
+            "pod {pod} mounts PersistentVolumeClaim {claim}, which has to be deleted; to keep the volume, set \
+             spec.deletionPolicy to Retain; to delete it with its records, delete the pod"
         ),
     }))
 }

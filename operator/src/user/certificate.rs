@@ -30,7 +30,10 @@ pub(super) async fn determine(
     };
     let refuse = |problem: &str| UserOutcome::Rejected {
         reason: "InvalidAuthority",
-        message: format!("the clients CA of Cluster {}, in Secret {}: {problem}", key.name, authority.secret),
+        message: format!(
+            "the clients CA of Cluster {}, in Secret {}: {problem}; correct that Secret, or use another type in spec.authentication",
+            key.name, authority.secret
+        ),
     };
     let no_key = "it has no key, so another system has to sign the certificates of clients";
     let identity = authority_identity(&signing).ok_or_else(|| refuse(no_key))?;

@@ -364,9 +364,11 @@ async fn write_secret(
     let obstacle = choice.obstacle.clone();
     let username = user.username();
     let files = client_files::files(&Login { username: &username, proof }, listener);
-    let new = &secret::build(user, annotations, &files, live, &random::bytes()).map_err(|error| {
-        UserOutcome::Rejected { reason: "InvalidAuthority", message: format!("cannot build the key store: {error}") }
-    })?;
+    let new =
+        &secret::build(user, annotations, &files, live, &random::bytes()).map_err(|error| UserOutcome::Rejected {
+            reason: "InvalidAuthority",
+            message: format!("cannot build the key store: {error}; correct the certificates of the Cluster's CAs"),
+        })?;
     if live.is_none() {
         context.expected_secrets.lock().insert(NamespacedName::of(user));
     }

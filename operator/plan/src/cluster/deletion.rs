@@ -41,8 +41,8 @@ pub fn of_cluster(cluster: &Cluster, stateful_sets: &[PartialObjectMeta<Stateful
         );
     }
     if cluster.spec.paused == Some(true) && (has_volumes || remaining().next().is_some()) {
-        let message = "the deletion is on hold, since spec.paused is true; to delete the volumes, \
-                       set spec.paused to false; to keep them, set spec.deletionPolicy to Retain";
+        let message = "the deletion is on hold, since spec.paused is true; to keep the volumes, set \
+                       spec.deletionPolicy to Retain; to delete them with their records, set spec.paused to false";
         return Deletion::Wait(PhaseFailure { reason: DELETION_PAUSED, message: message.into(), stalled: true });
     }
     Deletion::Delete

@@ -119,9 +119,12 @@ impl ClusterState {
     pub fn reachable(&self, key: &ClusterKey) -> Result<&ReferencedCluster, (&'static str, String)> {
         let ClusterKey { namespace, name } = key;
         match self {
-            Self::NotFound => {
-                Err((CLUSTER_NOT_FOUND, format!("Cluster {name} does not exist in namespace {namespace}; create it")))
-            }
+            Self::NotFound => Err((
+                CLUSTER_NOT_FOUND,
+                format!(
+                    "Cluster {name} does not exist in namespace {namespace}; create it, or correct spec.clusterRef"
+                ),
+            )),
             Self::Deleting => Err((CLUSTER_DELETING, format!("Cluster {name} is being deleted"))),
             Self::Exists(cluster) if !cluster.has_ready_broker => {
                 Err((CLUSTER_NOT_AVAILABLE, format!("no broker of Cluster {name} is ready; see its conditions")))

@@ -100,7 +100,8 @@ pub fn step_before_stop(
         }
         if rules.deletes_volume && volume.set_aside_count > 0 {
             return keep(format!(
-                "broker {broker} has directories that are set aside; delete them, or set spec.storage.onScaleIn to Retain"
+                "broker {broker} has directories that are set aside; set spec.storage.onScaleIn to Retain; as a last \
+                 resort, delete them, which loses their records"
             ));
         }
     }

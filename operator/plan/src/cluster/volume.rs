@@ -199,8 +199,8 @@ pub fn find_fault(
             true,
             format!(
                 "PersistentVolumeClaim {name} has lost its PersistentVolume; restore the PersistentVolume with the \
-                 same name. If it is permanently lost, annotate the Cluster with {}=\"{broker}\": the broker then \
-                 copies its replicas from other brokers",
+                 same name; as a last resort, annotate the Cluster with {}=\"{broker}\": the broker then \
+                 copies its replicas from other brokers, and the records that only this volume contained are lost",
                 names::RELEASE_VOLUME_ANNOTATION
             ),
         );
@@ -275,9 +275,9 @@ pub fn refill_obstacle(
             reason: MISSING,
             message: format!(
                 "the volume of broker {broker} is missing, and no other broker has all records of {lost} partition(s): \
-                 {}; restore the volume, or give these records up with the annotation {annotation}=\"{request}\" \
-                 and `odradek topic elect-unclean`, which first shows what each partition loses; one with a backup is \
-                 refilled, and loses only the records since its last upload",
+                 {}; restore the volume; as a last resort, give these records up with the annotation \
+                 {annotation}=\"{request}\" and `odradek topic elect-unclean`, which first shows what each \
+                 partition loses; one with a backup is refilled, and loses only the records since its last upload",
                 named.join(", ")
             ),
             stalled: true,
@@ -287,8 +287,8 @@ pub fn refill_obstacle(
     let (unready, request) = unready.zip(request)?;
     wait(format!(
         "broker {broker} will get an empty volume and copy its replicas once broker {unready} is ready; if the \
-         unready broker does not return, give up the records that only the missing volume contained with the \
-         annotation {}=\"{request}\"",
+         unready broker does not return, then as a last resort, give up the records that only the missing volume \
+         contained with the annotation {}=\"{request}\"",
         names::RELEASE_VOLUME_ANNOTATION
     ))
 }

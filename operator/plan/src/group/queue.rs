@@ -63,7 +63,7 @@ async fn add_topics(
     }
     Ok(if !missing.is_empty() {
         GroupState::QueueTopicMissing(format!(
-            "spec.queueTopics names topics that do not exist: {}",
+            "spec.queueTopics names topics that do not exist: {}; create them, or remove them from the list",
             missing.join(", ")
         ))
     } else if is_complete && added.is_empty() {

@@ -38,7 +38,10 @@ pub fn status(group: &Group, outcome: &GroupOutcome, now: &Time) -> GroupStatus 
     let new_conditions = outcome.conditions(group, |state| match state {
         GroupState::Complete => summary::reconciled("the settings of the group match the spec"),
         GroupState::DeadLetterTopicMissing(message) => summary::reconciling("DeadLetterTopicMissing", &partly(message)),
-        GroupState::DeadLetterTopicRefused(message) => summary::stalled("DeadLetterTopicRefused", &partly(message)),
+        GroupState::DeadLetterTopicRefused(message) => summary::stalled(
+            "DeadLetterTopicRefused",
+            &partly(&format!("{message}; you can name another dead letter topic in spec.config")),
+        ),
         GroupState::QueueTopicMissing(message) => summary::reconciling("QueueTopicMissing", message),
         GroupState::CreatingQueue(message) => summary::reconciling("CreatingQueue", message),
         GroupState::QueueRefused(message) => summary::stalled("QueueRefused", message),

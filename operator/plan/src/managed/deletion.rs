@@ -62,8 +62,9 @@ pub fn decide<K: ManagedResource, State>(resource: &K, siblings: &[Arc<K>], clus
     }
     let (noun, how_to_keep) = (K::OBJECT.description(), how_to_keep::<K>());
     if let Some(pause) = reference::pause(fields.paused, &key, cluster) {
-        let message =
-            format!("the deletion is on hold, since {pause}; to delete the {noun}, end the pause; {how_to_keep}");
+        let message = format!(
+            "the deletion is on hold, since {pause}; {how_to_keep}; to delete the {noun} with its data, end the pause"
+        );
         return Deletion::Wait(Outcome::Rejected { reason: DELETION_PAUSED, message });
     }
     match cluster.reachable(&key) {

@@ -55,8 +55,8 @@ pub fn check_count<K: ManagedResource>(counted: &BTreeMap<String, i32>, limit: O
     let Some(limit) = limit.filter(|limit| counted.len() as i64 >= i64::from(*limit)) else { return Ok(()) };
     let (noun, kind) = (K::OBJECT.description(), K::KIND);
     Err(format!(
-        "this namespace may have at most {limit} {noun}s, including those that no {kind} manages any more; delete another \
-         {noun} first"
+        "this namespace may have at most {limit} {noun}s, including those that no {kind} manages any more; raise \
+         limits.{noun}s; as a last resort, delete another {noun}, which loses its data"
     ))
 }
 

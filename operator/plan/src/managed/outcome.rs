@@ -63,7 +63,9 @@ impl<State> Outcome<State> {
         match error {
             KafkaError::Unreachable { .. } => Self::Retrying { reason: BROKERS_UNREACHABLE, message },
             KafkaError::Refused { retriable: true, .. } => Self::Retrying { reason: BROKERS_REJECTED, message },
-            KafkaError::Refused { retriable: false, .. } => Self::Rejected { reason: BROKERS_REJECTED, message },
+            KafkaError::Refused { retriable: false, .. } => {
+                Self::Rejected { reason: BROKERS_REJECTED, message: summary::rejected_by_brokers(&message) }
+            }
             KafkaError::TooLarge(_) => Self::Rejected { reason: TOO_LARGE, message },
         }
     }

@@ -14,6 +14,9 @@ use crate::summary::TOO_LARGE;
 /// resource is invalid. Like any invalid resource, it keeps its object and can be deleted.
 pub const SHORTENED: &str = "odradek.dev/shortened";
 
+/// Ends the message about invalid settings.
+pub const INVALID_NEXT_STEP: &str = "; correct or remove each setting that is named here";
+
 /// Whether the settings and a part of the metadata were dropped when the resource was read.
 pub fn is_shortened(resource: &impl Resource) -> bool {
     resource.annotations().contains_key(SHORTENED)
@@ -25,7 +28,7 @@ pub(crate) fn invalid(resource: &impl Resource, faults: &[String]) -> Validation
         let message = "this resource is too large or too deeply nested for the operator; shorten its spec and metadata";
         return ValidationError { reason: TOO_LARGE, message: message.into() };
     }
-    ValidationError { reason: "InvalidConfig", message: faults.join("; ") }
+    ValidationError { reason: "InvalidConfig", message: faults.join("; ") + INVALID_NEXT_STEP }
 }
 
 /// The changes that lead to the wanted settings. `None` removes a setting.

@@ -34,21 +34,24 @@ pub fn check(
         && replicas < lowest
         && present.is_none_or(|present| replicas < present.replicas)
     {
-        return Err(format!("spec.replicas: this namespace needs a replication factor of at least {lowest}"));
+        return Err(format!("spec.replicas: this namespace needs a replication factor of at least {lowest}; raise it"));
     }
     if present.is_none() {
         limits::check_count::<Topic>(counted, limits.topics)?;
     }
     let Some(limit) = limits.partitions.filter(|_| grows(topic, present)) else { return Ok(()) };
     let Some(wanted) = topic.spec.partitions else {
-        return Err(format!("spec.partitions: required, since this namespace may have only {limit} partitions"));
+        return Err(format!(
+            "spec.partitions: required, since this namespace may have only {limit} partitions; set it"
+        ));
     };
     if counted.values().copied().chain([wanted]).map(i64::from).sum::<i64>() <= i64::from(limit) {
         return Ok(());
     }
     let added = wanted - present.map_or(0, |present| present.partitions);
     Err(format!(
-        "spec.partitions: with {added} more partitions, this namespace would exceed its limit of {limit} partitions"
+        "spec.partitions: with {added} more partitions, this namespace would exceed its limit of {limit} partitions; \
+         raise limits.partitions, or ask for fewer"
     ))
 }
 

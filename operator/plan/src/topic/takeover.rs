@@ -50,7 +50,7 @@ pub(super) fn refusal(
     if could_delete_topic {
         problems.push(format!(
             "another Topic managed topic {name} before this Topic was restored, and with spec.deletionPolicy Delete this one \
-             could delete its records; restore the other Topic, or set the policy to Retain"
+             could delete its records; restore the other Topic, or set spec.deletionPolicy to Retain"
         ));
     }
     if !changes.is_empty() {
@@ -69,7 +69,10 @@ pub(super) fn refusal(
         return None;
     }
     let annotation = confirmation::missing_annotation(topic, &json!([view.id, could_delete_topic, changes]))?;
-    let message = format!("{}; to accept the loss instead, set the annotation {annotation}", problems.join("; "));
+    let message = format!(
+        "{}; as a last resort, accept the loss of these records with the annotation {annotation}",
+        problems.join("; ")
+    );
     Some(TopicOutcome::Rejected { reason: WOULD_DELETE_RECORDS, message })
 }
 

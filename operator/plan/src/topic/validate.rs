@@ -51,7 +51,10 @@ pub fn validate(
         }),
         Ok(_) => {}
         Err(error) => {
-            errors.push(ValidationError { reason: "InvalidName", message: format!("spec.topicName: {error}") });
+            errors.push(ValidationError {
+                reason: "InvalidName",
+                message: format!("spec.topicName: {error}; choose another name"),
+            });
         }
     }
     let config = settings::topic_settings(&topic.spec.config).unwrap_or_else(|faults| {

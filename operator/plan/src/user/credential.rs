@@ -89,11 +89,16 @@ pub fn chosen(source: &SecretKeyRef, secret: Option<&Secret>) -> Result<String, 
         return Err(refuse("SecretNotFound", format!("Secret {name} does not exist; create it")));
     };
     let Some(password) = text_of(secret, key) else {
-        return Err(refuse("InvalidPassword", format!("Secret {name} has no key {key}, or its value is not text")));
+        return Err(refuse(
+            "InvalidPassword",
+            format!("Secret {name} has no key {key}, or its value is not text; correct the Secret or this field"),
+        ));
     };
     match check(&password) {
         Ok(()) => Ok(password),
-        Err(problem) => Err(refuse("InvalidPassword", format!("key {key} of Secret {name}: {problem}"))),
+        Err(problem) => {
+            Err(refuse("InvalidPassword", format!("key {key} of Secret {name}: {problem}; choose another password")))
+        }
     }
 }
 
@@ -114,7 +119,7 @@ pub fn check(password: &str) -> Result<(), String> {
         return Err(format!("the password must have 1 to {MAX_PASSWORD_LENGTH} characters"));
     }
     if password.ends_with('\n') {
-        return Err("the password ends with a line break; create the Secret without it (echo -n)".into());
+        return Err("the password ends with a line break, which echo -n would leave out".into());
     }
     if !password.bytes().all(is_allowed) {
         return Err("the password must consist of ASCII characters without spaces, quotes and backslashes".into());

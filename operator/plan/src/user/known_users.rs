@@ -173,7 +173,8 @@ pub fn check_room<'a>(
     }
     let message = match validate::check_access(user, cluster)?.users {
         Some(limit) if own_names.len() as i64 >= i64::from(limit) => format!(
-            "this namespace may have at most {limit} Users; delete another User first; the limits are in spec.access of Cluster {}",
+            "this namespace may have at most {limit} Users; raise limits.users, or delete another User first; the limits \
+             are in spec.access of Cluster {}",
             key.name
         ),
         _ if own_bytes + bytes >= CAPACITY => format!(

@@ -40,6 +40,9 @@ pub struct DesiredUser {
     pub quotas: BTreeMap<QuotaKey, QuotaValue>,
 }
 
+/// Ends the message about invalid rules.
+pub const INVALID_ACL_NEXT_STEP: &str = "; correct or remove each rule that is named here";
+
 /// Validates all fields, so that the user sees all errors at once. `siblings` are the other Users with this name in
 /// this Cluster.
 ///
@@ -55,7 +58,7 @@ pub fn validate(
     errors.extend(check_name(user, siblings, cluster).err());
     let rules = user.spec.authorization.as_ref().map(|given| given.acls.as_slice()).unwrap_or_default();
     let mut acls = acls::acls(&user.username(), rules).unwrap_or_else(|faults| {
-        errors.push(ValidationError { reason: "InvalidAcl", message: faults.join("; ") });
+        errors.push(ValidationError { reason: "InvalidAcl", message: faults.join("; ") + INVALID_ACL_NEXT_STEP });
         BTreeSet::new()
     });
     let mut quotas = user.spec.quotas.as_ref().map(quotas).unwrap_or_default();

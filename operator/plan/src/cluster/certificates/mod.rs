@@ -192,7 +192,7 @@ struct PublishedAuthority {
 fn cannot_sign(name: &str, error: &CertificateError) -> PhaseFailure {
     PhaseFailure {
         reason: "InvalidAuthority",
-        message: format!("cannot sign the certificate of {name}: {error}"),
+        message: format!("cannot sign the certificate of {name}: {error}; correct the Secret of the cluster CA"),
         stalled: true,
     }
 }
@@ -226,7 +226,7 @@ impl Planner<'_> {
         let was_use = usable.is_some_and(|secret| annotation(secret, USED_ANNOTATION).is_some());
         if is_use && was_use && self.secrets.get(&of.keys).and_then(|keys| read_identity(keys, "ca")).is_none() {
             let message = format!(
-                "Secret {}: its key is missing; restore it from a backup. If there is none, remove the annotation \
+                "Secret {}: its key is missing; restore it from a backup; as a last resort, remove the annotation \
                  {USED_ANNOTATION} from Secret {}: that replaces the CA, and clients have to trust the new one",
                 of.keys, of.certificates
             );
@@ -258,11 +258,10 @@ impl Planner<'_> {
     fn given(&self, name: &str) -> Result<Authority, PhaseFailure> {
         let refuse = |problem: String| PhaseFailure {
             reason: "InvalidAuthority",
-            message: format!("Secret {name}: {problem}"),
+            message: format!("Secret {name}: {problem}; correct the Secret, or the field secretName that names it"),
             stalled: true,
         };
-        let missing =
-            || refuse("it does not exist; create it, or remove secretName to let the operator create a CA".into());
+        let missing = || refuse("it does not exist, and the operator creates a CA only without secretName".into());
         let secret = self.secrets.get(name).ok_or_else(missing)?;
         let (certificate, roots) = (text_of(secret, "tls.crt"), text_of(secret, AUTHORITY_FILE));
         let trusted = roots.or_else(|| certificate.clone());
@@ -285,7 +284,7 @@ impl Planner<'_> {
         let refuse = |problem: String| PhaseFailure {
             reason: "InvalidAuthority",
             message: format!(
-                "Secret {}: {problem}; restore it from a backup. If there is none, annotate the Cluster with {}=use: that \
+                "Secret {}: {problem}; restore it from a backup; as a last resort, annotate the Cluster with {}=use: that \
                  replaces the CA, and clients have to trust the new one",
                 of.keys, of.replacement_annotation
             ),
@@ -349,7 +348,7 @@ impl Planner<'_> {
                 reason: "InvalidAuthority",
                 message:
                     "spec.clusterCa.secretName: the Secret needs tls.crt and tls.key, to sign the certificates of \
-                          brokers"
+                     brokers; add them"
                         .into(),
                 stalled: true,
             });
