@@ -46,6 +46,12 @@ pub enum PlantedBug {
     LongSettingSent,
     /// A list of connectors that times out fails the poll, and with it all Connectors of the Connect.
     SlowListFailsPoll,
+    /// A Cluster that was once restored reports that restore as the result of each later `spec.restoreFrom`.
+    LaterRestoreReportedAsDone,
+    /// Brokers that have lost all their volumes start empty, although the bucket contains their backup.
+    StartedEmptyOverBackup,
+    /// Brokers that have lost all their volumes are advised to adopt the bucket, which would delete their backup.
+    AdoptionAdvisedOverBackup,
 }
 
 /// The planted bug that is switched on, if any.

@@ -107,6 +107,10 @@ pub async fn reconcile(cluster: Arc<Cluster>, context: Arc<Context>) -> Result<A
         let new = Cluster { status: None, ..cluster.clone() };
         valid.http_services = validate::validate(&new, &ObservedCluster::default(), &context.settings).http_services;
     }
+    let has_run = cluster.status.as_ref().is_some_and(|status| status.version.is_some());
+    if context.planted.has(PlantedBug::StartedEmptyOverBackup) && has_run {
+        valid.restore.source = None;
+    }
     let mut report = Box::pin(reconcile_objects(cluster, &valid, observed, &context)).await;
     for failure in failures {
         report.fail(Some(failure));
@@ -119,7 +123,7 @@ pub async fn reconcile(cluster: Arc<Cluster>, context: Arc<Context>) -> Result<A
     let needs_polling = report.http_services.iter().any(|service| service.status == ConditionStatus::False)
         || report.auto_grow.as_ref().is_some_and(|growth| growth.reason == GROWING)
         || report.bucket.as_ref().is_some_and(awaits_probe);
-    let status = status::status(cluster, &valid, &report, &Context::now());
+    let status = compute_status(cluster, &valid, &mut report, &context);
     let settled = status::is_settled(&status) && !matches!(report.view, Some(Err(_)));
     let is_stalled = conditions::find(&status.conditions, "Stalled").is_some_and(|stalled| stalled.status == "True");
     // TLSRoutes are not watched, since their definition may be missing.
@@ -172,6 +176,29 @@ pub async fn reconcile(cluster: Arc<Cluster>, context: Arc<Context>) -> Result<A
     }
     let wait = context.backoff.next(KIND, &namespace, &name);
     Ok(requeue(if report.restart.is_some() { wait.min(RESTART_RETRY) } else { wait }))
+}
+
+/// Computes the status, with the planted bugs that falsify it.
+fn compute_status(
+    cluster: &Cluster,
+    valid: &ValidatedCluster,
+    report: &mut ReconcileReport,
+    context: &Context,
+) -> ClusterStatus {
+    let view = report.view.as_ref().and_then(|view| view.as_ref().ok());
+    if context.planted.has(PlantedBug::AdoptionAdvisedOverBackup)
+        && let Some(id) = view.and_then(|view| view.tiered_storage.as_ref()?.conflict_id.as_ref())
+    {
+        let advice =
+            format!("the cluster has lost its volumes; add the annotation `odradek.dev/adopt-bucket: \"{id}\"`");
+        report.bucket = Some(conditions::new_condition(BUCKET_READY, false, "Conflict", advice));
+    }
+    if context.planted.has(PlantedBug::LaterRestoreReportedAsDone) && view.is_some_and(|view| view.restore.is_some()) {
+        let mut without_request = cluster.clone();
+        without_request.spec.restore_from = None;
+        return status::status(&without_request, valid, report, &Context::now());
+    }
+    status::status(cluster, valid, report, &Context::now())
 }
 
 /// Shortens a requeue interval so that the next reconciliation runs as soon as a maintenance window opens or closes.

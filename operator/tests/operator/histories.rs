@@ -7,6 +7,7 @@
 //! commas.
 
 mod actions;
+mod advice;
 pub(crate) mod balancing;
 mod checks;
 mod extremes;
@@ -36,7 +37,7 @@ use odradek_harness::ports;
 use odradek_operator::planted::PlantedBug;
 use tokio::sync::Semaphore;
 
-use self::actions::{Action, RestoreMistake, SavedSecrets};
+use self::actions::{Action, FieldGroup, Loss, RestoreMistake, RestoreRequest, SavedSecrets, Sequel};
 use self::features::Feature;
 use self::generator::{History, generate};
 use self::resources::Namespaces;
@@ -82,6 +83,7 @@ async fn start_kubernetes() -> (ControlPlane, Client) {
 struct Outcome {
     result: Result<()>,
     races: usize,
+    followed: Vec<String>,
     logs: String,
 }
 
@@ -102,7 +104,7 @@ async fn run(client: &Client, history: &History, bug: Option<PlantedBug>) -> Out
         world.check_leaks()
     })
     .await;
-    Outcome { result, races: world.races, logs: world.stop().await }
+    Outcome { result, races: world.races, followed: world.followed.clone(), logs: world.stop().await }
 }
 
 /// Removes ever smaller parts of a history as long as it still fails.
@@ -142,7 +144,7 @@ fn count_features(seeds: &[u64]) -> BTreeMap<Feature, [usize; 2]> {
 async fn random_histories_are_clean() {
     let short = ((0..features::FIRST.len() as u64).collect(), SHORT_STEPS);
     let (seeds, steps) = chosen_seeds().map_or(short, |seeds| (seeds, STEPS));
-    let (mut failed, mut races) = (Vec::new(), 0);
+    let (mut failed, mut races, mut followed) = (Vec::new(), 0, BTreeMap::<String, usize>::new());
     for batch in seeds.chunks(BATCH) {
         let (_plane, client) = start_kubernetes().await;
         let runs = stream::iter(batch).map(async |seed| {
@@ -152,6 +154,9 @@ async fn random_histories_are_clean() {
         let mut runs = runs.buffer_unordered(CONCURRENT);
         while let Some((seed, outcome, History { features, actions }, time)) = runs.next().await {
             races += outcome.races;
+            for advice in outcome.followed {
+                *followed.entry(advice).or_default() += 1;
+            }
             let Err(error) = outcome.result else {
                 println!("seed {seed} is clean ({time:.0?}) {features:?}");
                 continue;
@@ -166,6 +171,7 @@ async fn random_histories_are_clean() {
     for (feature, [without, with]) in count_features(&seeds) {
         println!("{:<16} {without:>7} {with:>8}", format!("{feature:?}"));
     }
+    println!("advice that was followed: {followed:?}");
     println!("{races} actions arrived during a reconciliation");
     println!("{} histories of {steps} steps, {} failed", seeds.len(), failed.len());
     if let Some(seed) = failed.first().filter(|_| std::env::var_os("ODRADEK_SHORTEN").is_some()) {
@@ -221,14 +227,39 @@ fn the_seeds_cover_all_features_and_planted_bugs() {
 
 #[test]
 fn the_seeds_cover_all_kinds_of_restores_from_the_bucket() {
-    use RestoreMistake::{ClusterId, Credentials, Omitted, Snapshot, Url};
+    use RestoreMistake::{BucketUrl, ClusterId, Credentials, Snapshot, Url};
     let restore_of = |action| if let Action::RestoreFromBucket(restore) = action { Some(restore) } else { None };
     let restores: Vec<_> = (0..400).flat_map(|seed| generate(seed, STEPS).actions).filter_map(restore_of).collect();
-    for mistake in [Url, ClusterId, Snapshot, Credentials, Omitted].map(Some).into_iter().chain([None]) {
-        assert!(restores.iter().any(|restore| restore.mistake == mistake), "{mistake:?}");
+    for mistake in [Url, ClusterId, Snapshot, Credentials, BucketUrl].map(Some).into_iter().chain([None]) {
+        let has_mistake = |request| matches!(request, RestoreRequest::From { mistake: found, .. } if found == mistake);
+        assert!(restores.iter().any(|restore| has_mistake(restore.request)), "{mistake:?}");
+    }
+    for loss in [Loss::Namespace, Loss::Volume] {
+        for request in [RestoreRequest::Automatic, RestoreRequest::Ask] {
+            assert!(restores.iter().any(|of| (of.loss, of.request) == (loss, request)), "{loss:?} {request:?}");
+        }
+    }
+    for sequel in [Sequel::RemoveRequest, Sequel::SecondRequest, Sequel::SecondDrill] {
+        assert!(restores.iter().any(|restore| restore.sequel == sequel), "{sequel:?}");
     }
     for saved in [SavedSecrets::All, SavedSecrets::Required, SavedSecrets::Nothing] {
         assert!(restores.iter().any(|restore| restore.saved == saved && restore.kills.is_some()), "{saved:?}");
+    }
+}
+
+#[test]
+fn the_seeds_revert_each_field_of_the_bucket_the_backup_and_the_restore() {
+    let definitions = serde_json::json!(odradek_crds::definitions());
+    let cluster = resources::items(&definitions).find(|of| of["spec"]["names"]["kind"] == "Cluster").unwrap();
+    let spec = &cluster["spec"]["versions"][0]["schema"]["openAPIV3Schema"]["properties"]["spec"]["properties"];
+    let actions: Vec<Action> = (0..400).flat_map(|seed| generate(seed, STEPS).actions).collect();
+    for wanted in [FieldGroup::Bucket, FieldGroup::Backup, FieldGroup::RestoreFrom] {
+        let (name, values) = specs::other_values(wanted);
+        for field in spec[name]["properties"].as_object().unwrap().keys() {
+            let bit = values.as_object().unwrap().keys().position(|key| key == field).expect(field);
+            let reverts = |action: &Action| matches!(*action, Action::RevertFields { group, mask } if group == wanted && mask >> bit & 1 == 1);
+            assert!(actions.iter().any(reverts), "spec.{name}.{field}");
+        }
     }
 }
 

@@ -120,7 +120,7 @@ pub(super) enum SavedSecrets {
     Nothing,
 }
 
-/// What is wrong with `restoreFrom` at first.
+/// What is wrong with `restoreFrom` or with the bucket at first.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(super) enum RestoreMistake {
     Url,
@@ -128,21 +128,61 @@ pub(super) enum RestoreMistake {
     Snapshot,
     /// The field names a Secret of its own, which contains a wrong key.
     Credentials,
-    /// The field is missing. Only the saved CAs keep the Cluster from starting empty.
-    Omitted,
+    /// `spec.bucket.url` names a bucket that does not exist.
+    BucketUrl,
+}
+
+/// What a disaster destroys.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub(super) enum Loss {
+    /// The Cluster with its volume, its Topics, Groups and Users, and their Secrets.
+    Namespace,
+    /// The claim, or the pod if the storage is ephemeral. The Cluster still exists.
+    Volume,
+}
+
+/// What the spec says about a restore.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub(super) enum RestoreRequest {
+    /// It has `backup.restore: Automatic`, and does not change.
+    Automatic,
+    /// It has the default policy, and does not change.
+    Ask,
+    /// It gets `restoreFrom` after the loss of the namespace.
+    From { names_id: bool, mistake: Option<RestoreMistake> },
+}
+
+/// What follows a restore.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub(super) enum Sequel {
+    /// `restoreFrom` stays, if the spec has it.
+    Nothing,
+    RemoveRequest,
+    /// The running Cluster gets a `restoreFrom` for another snapshot.
+    SecondRequest,
+    /// The Cluster is deleted, and created with `restoreFrom` on its retained claim.
+    SecondDrill,
+}
+
+/// The parts of a Cluster's spec that concern its backup.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub(super) enum FieldGroup {
+    Bucket,
+    Backup,
+    RestoreFrom,
 }
 
 /// How a lost Cluster is restored from its bucket.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(super) struct BucketRestore {
+    pub(super) loss: Loss,
     pub(super) saved: SavedSecrets,
-    pub(super) mistake: Option<RestoreMistake>,
-    /// The writes at which the operator is killed, counted from the creation of the Cluster and from the correction.
+    pub(super) request: RestoreRequest,
+    /// The writes at which the operator is killed, counted from the loss and from the first step that a person takes.
     pub(super) kills: Option<[u64; 2]>,
     /// Whether the API server gets these writes.
     pub(super) is_applied: bool,
-    /// Whether `restoreFrom` is removed after the restore.
-    pub(super) removes_field: bool,
+    pub(super) sequel: Sequel,
 }
 
 /// What lets a change happen that waits for a maintenance window.
@@ -188,6 +228,8 @@ pub(super) enum Attack {
 pub(super) enum Action {
     /// Waits for the operator, and checks everything.
     Settle,
+    /// Takes one of the steps that the conditions of the resources offer. The number chooses it.
+    FollowAdvice(usize),
     Create(Slot, Spec),
     Edit(Slot, Edit),
     /// Creates a copy with another name or namespace, and deletes the original.
@@ -228,8 +270,20 @@ pub(super) enum Action {
     },
     /// Deletes a Cluster with ephemeral storage, and restores it with its CAs.
     RestoreAuthorities,
-    /// Backs the Cluster up, deletes it with its volume and its Secrets, and restores it with `restoreFrom`.
+    /// Backs the Cluster up, loses its data, and follows its advice until it is restored.
     RestoreFromBucket(BucketRestore),
+    /// Adds a bucket with a URL that does not exist, and then corrects the URL or removes the bucket.
+    MistypeUrl {
+        has_backup: bool,
+        is_reverted: bool,
+    },
+    /// Changes the fields of a group whose bits are set in `mask`, and then reverts them.
+    RevertFields {
+        group: FieldGroup,
+        mask: u64,
+    },
+    /// Removes `spec.backup`, and follows the event that warns about it.
+    RevertBackup,
     /// Requests two rotations, and returns to the first value.
     RevertRotation(Slot),
     /// Requests two restarts, and returns to the first value.

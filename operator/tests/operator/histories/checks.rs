@@ -13,6 +13,7 @@ use anyhow::{Context as _, Result, bail, ensure};
 use serde_json::Value;
 
 use self::access::Clients;
+use super::advice;
 use super::inventory::MANUAL_VALUE;
 use super::resources::{Kind, MANUAL, Namespace, ROOT, describe, is_deleted, is_member_name, state, uid};
 use super::snapshot::{Resources, Snapshot, is_working, subject};
@@ -101,6 +102,7 @@ impl Expectations {
     /// Checks that the operator has reached the state that the specs describe.
     pub(super) async fn check_converged(&self, now: &Snapshot) -> Result<()> {
         states::check_cluster(now, &self.restore_request)?;
+        advice::check(&now.resources.cluster)?;
         states::check_waiting(now, self.deferred_pod.is_some())?;
         for member in &now.resources.members {
             states::check_member(now, member).with_context(|| describe(member))?;

@@ -4,8 +4,8 @@
 use odradek_harness::Random;
 
 use super::actions::{
-    Action, Attack, BucketRestore, Cascade, ClaimSource, ClusterEdit, ConnectAction, Credentials, Edit, ListenerEdit,
-    Login, RestoreMistake, SavedSecrets, Spec, WaitEnd, initial,
+    Action, Attack, BucketRestore, Cascade, ClaimSource, ClusterEdit, ConnectAction, Credentials, Edit, FieldGroup,
+    ListenerEdit, Login, Loss, RestoreMistake, RestoreRequest, SavedSecrets, Sequel, Spec, WaitEnd, initial,
 };
 use super::extremes;
 use super::features::{self, Feature, Features};
@@ -77,7 +77,11 @@ pub(super) fn generate(seed: u64, steps: usize) -> History {
         }
     }
     // A restore needs several starts of the broker, so the histories of `make test-all` do without it.
-    if seed >= features::FIRST.len() as u64 && !generator.has(Feature::Ephemeral) {
+    let has_restores = seed >= features::FIRST.len() as u64 && generator.has(Feature::Bucket);
+    if has_restores {
+        generator.insert_mistyped_url();
+    }
+    if has_restores && !generator.has(Feature::Ephemeral) {
         generator.insert_bucket_restores();
     }
     generator.insert_balancing_edits();
@@ -92,6 +96,12 @@ pub(super) fn generate(seed: u64, steps: usize) -> History {
             // Early, so that its timeouts pass during the other actions.
             generator.actions.insert(1, Action::Attack(Attack::SlowWorker));
         }
+    }
+    generator.insert_advice();
+    if has_restores && generator.has(Feature::Ephemeral) {
+        // Last, since each further restart of the broker would need a restore.
+        let restores = generator.bucket_restores();
+        generator.actions.extend(restores);
     }
     History { features: generator.features, actions: generator.actions }
 }
@@ -290,14 +300,45 @@ impl Generator {
         Action::ChangeCredentials(self.pick(&[Credentials::Valid, Credentials::Wrong, Credentials::Deleted]))
     }
 
-    /// Inserts one or two restores, each after a change of the bucket's credentials.
+    fn insert_mistyped_url(&mut self) {
+        let addition = Action::EditCluster(Namespace::Home, ClusterEdit::AddBucket);
+        let position = self.actions.iter().position(|action| *action == addition);
+        if let Some(position) = position.filter(|_| self.one_in(2)) {
+            let has_backup = !self.has(Feature::Ephemeral) && self.one_in(2);
+            let mistake = Action::MistypeUrl { has_backup, is_reverted: self.one_in(2) };
+            self.actions.insert(position, mistake);
+        }
+    }
+
+    /// Inserts restores, and then a revert that may come before or after them. Each follows a change of the bucket's credentials.
     fn insert_bucket_restores(&mut self) {
-        for _ in 0..self.pick(&[1, 1, 1, 2]) {
+        let group = self.pick(&[FieldGroup::Bucket, FieldGroup::Backup, FieldGroup::RestoreFrom]);
+        let fields = Action::RevertFields { group, mask: self.random.between(1, 1 << 16) };
+        let revert = self.pick(&[fields, fields, fields, Action::RevertBackup]);
+        for inserted in [self.bucket_restores(), vec![revert]] {
             let is_change = |index: &usize| matches!(self.actions[*index], Action::ChangeCredentials(_));
             let changes: Vec<usize> = (0..self.actions.len()).filter(is_change).collect();
             if !changes.is_empty() {
-                let (change, restore) = (self.pick(&changes), self.bucket_restore());
-                self.actions.insert(change + 1, Action::RestoreFromBucket(restore));
+                let position = self.pick(&changes) + 1;
+                self.actions.splice(position..position, inserted);
+            }
+        }
+    }
+
+    /// One restore, or two. The second one often applies the same files again.
+    fn bucket_restores(&mut self) -> Vec<Action> {
+        let (first, other) = (self.bucket_restore(), self.bucket_restore());
+        let unchanged = BucketRestore { loss: Loss::Namespace, request: RestoreRequest::Automatic, ..other };
+        let second = self.pick(&[None, None, None, Some(unchanged), Some(unchanged), Some(other)]);
+        std::iter::once(first).chain(second).map(Action::RestoreFromBucket).collect()
+    }
+
+    /// Lets a person follow some advice after every third check on average.
+    fn insert_advice(&mut self) {
+        for position in (1..=self.actions.len()).rev() {
+            if self.actions[position - 1] == Action::Settle && self.one_in(3) {
+                let advice = Action::FollowAdvice(self.below(1000));
+                self.actions.insert(position, advice);
             }
         }
     }
@@ -372,10 +413,23 @@ impl Generator {
             Some(RestoreMistake::ClusterId),
             Some(RestoreMistake::Snapshot),
             Some(RestoreMistake::Credentials),
-            (saved != SavedSecrets::Nothing).then_some(RestoreMistake::Omitted),
+            Some(RestoreMistake::BucketUrl),
         ]);
+        // Ephemeral Clusters are rare, and only they can start again under their old id.
+        let is_ephemeral = self.has(Feature::Ephemeral);
+        let loss = if self.one_in(if is_ephemeral { 2 } else { 4 }) { Loss::Volume } else { Loss::Namespace };
+        // The bucket of an ephemeral Cluster may contain unrelated clusters.
+        let from = RestoreRequest::From { names_id: is_ephemeral || self.one_in(2), mistake };
+        let request = match self.below(6) {
+            0 => RestoreRequest::Ask,
+            1 | 2 if loss == Loss::Namespace => from,
+            _ => RestoreRequest::Automatic,
+        };
+        let drill = if is_ephemeral { Sequel::SecondRequest } else { Sequel::SecondDrill };
+        let sequel =
+            self.pick(&[Sequel::Nothing, Sequel::Nothing, Sequel::RemoveRequest, Sequel::SecondRequest, drill]);
         let kills = self.one_in(2).then(|| [self.random.between(0, 30), self.random.between(0, 8)]);
-        BucketRestore { saved, mistake, kills, is_applied: self.one_in(2), removes_field: self.one_in(2) }
+        BucketRestore { loss, saved, request, kills, is_applied: self.one_in(2), sequel }
     }
 
     fn worker_action(&mut self) -> Action {

@@ -107,9 +107,10 @@ impl Kubelet {
         Box::pin(self.follow_pods(true)).await
     }
 
+    /// The broker, if it is ready.
     pub(super) async fn broker(&self) -> Result<BrokerInfo> {
         let info = |container: &Container| match &container.workload {
-            Workload::Broker(broker) => Some(broker.info.clone()),
+            Workload::Broker(broker) => container.is_ready.then(|| broker.info.clone()),
             Workload::Program(_) => None,
         };
         self.node.lock().await.containers.values().find_map(info).context("no broker runs")
@@ -165,7 +166,7 @@ impl Kubelet {
         }
         let container = node.containers.get_mut(uid(pod)).unwrap();
         let is_ready = match &mut container.workload {
-            Workload::Broker(broker) => broker.is_ready(),
+            Workload::Broker(broker) => Box::pin(broker.probe(&self.namespaces)).await?,
             Workload::Program(program) => program.probe(&container.sandbox).await?,
         };
         // The operator asks a broker that is not ready about its restore only if the pod's status says that it has started.

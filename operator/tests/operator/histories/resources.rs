@@ -44,6 +44,9 @@ pub(super) const LINES: &str = "e-lines";
 pub(super) const WITHDRAWN: &str = "withdrawn";
 /// The Secret with the chosen password, in each namespace.
 pub(super) const CHOSEN: &str = "chosen";
+/// The only bucket that exists is `records`.
+pub(super) const BUCKET_URL: &str = "s3://records/home";
+pub(super) const MISTYPED_URL: &str = "s3://recrods/home";
 /// The Secret with the credentials for the bucket, its key with the password, and the beginning of each valid password.
 pub(super) const BUCKET_SECRET: &str = "bucket";
 pub(super) const BUCKET_KEY: &str = "AWS_SECRET_ACCESS_KEY";

@@ -3,7 +3,7 @@
 
 use odradek_operator::planted::PlantedBug;
 
-use super::actions::{Action, Attack, ClusterEdit, ConnectAction, Edit, ListenerEdit};
+use super::actions::{Action, Attack, ClusterEdit, ConnectAction, Edit, ListenerEdit, Loss, Sequel};
 use super::extremes;
 use super::features::Feature;
 use super::generator::{History, generate};
@@ -47,7 +47,11 @@ const fn home(edit: ClusterEdit) -> Action {
     Action::EditCluster(Namespace::Home, edit)
 }
 
-pub(super) const SEARCHES: [Search; 18] = [
+fn loses_volume(actions: &[Action]) -> bool {
+    matches!(actions, [.., Action::RestoreFromBucket(restore)] if restore.loss == Loss::Volume)
+}
+
+pub(super) const SEARCHES: [Search; 21] = [
     // After its next start, the operator no longer sees the tenant's resources.
     search(PlantedBug::ObjectsParsedTogether, "Outdated", |actions| {
         let [earlier @ .., Action::Create(slot, _) | Action::Edit(slot, Edit::Change(_) | Edit::Pause)] = actions
@@ -124,4 +128,16 @@ pub(super) const SEARCHES: [Search; 18] = [
     search(PlantedBug::SlowListFailsPoll, "the Connect with a slow worker", |actions| {
         matches!(actions, [.., Action::Attack(Attack::SlowWorker)])
     }),
+    search(PlantedBug::LaterRestoreReportedAsDone, "a restore that has not happened is reported", |actions| {
+        let [.., Action::RestoreFromBucket(restore)] = actions else { return false };
+        [Sequel::SecondRequest, Sequel::SecondDrill].contains(&restore.sequel)
+    }),
+    Search {
+        needs: Some(Feature::Ephemeral),
+        ..search(PlantedBug::StartedEmptyOverBackup, "serves without the records of its backup", loses_volume)
+    },
+    Search {
+        needs: Some(Feature::Ephemeral),
+        ..search(PlantedBug::AdoptionAdvisedOverBackup, "is not offered as a last resort", loses_volume)
+    },
 ];

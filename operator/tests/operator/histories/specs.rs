@@ -4,10 +4,10 @@
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use serde_json::{Value, json};
 
-use super::actions::{ClusterEdit, Edit, ListenerEdit, Login, Spec};
+use super::actions::{ClusterEdit, Edit, FieldGroup, ListenerEdit, Login, Spec};
 use super::features::Feature;
 use super::resources::{
-    BUCKET_SECRET, CHOSEN, CLUSTER, CONNECT, GROUP_SETTING, Kind, LINES, Namespace, Namespaces, ROOT, Slot,
+    BUCKET_SECRET, BUCKET_URL, CHOSEN, CLUSTER, CONNECT, GROUP_SETTING, Kind, LINES, Namespace, Namespaces, ROOT, Slot,
     TOPIC_SETTING, items,
 };
 
@@ -30,10 +30,10 @@ pub(super) fn cluster(namespaces: &Namespaces, place: Namespace) -> Value {
     }})
 }
 
-pub(super) fn cluster_patch(namespaces: &Namespaces, place: Namespace, present: &Value, edit: ClusterEdit) -> Value {
+pub(super) fn cluster_patch(access: &Value, place: Namespace, present: &Value, edit: ClusterEdit) -> Value {
     let spec = match edit {
         ClusterEdit::Repair => json!({
-            "paused": null, "template": null, "access": access(namespaces),
+            "paused": null, "template": null, "access": access,
             "listeners": listeners(ListenerEdit::Port(port(present)), present),
         }),
         ClusterEdit::Pause => json!({"paused": true}),
@@ -47,11 +47,45 @@ pub(super) fn cluster_patch(namespaces: &Namespaces, place: Namespace, present: 
             json!({"rebalance": {"onLoad": on_load, "onFullVolume": on_full_volume}})
         }
         ClusterEdit::AddBucket => json!({
-            "bucket": {"url": "s3://records/home", "credentialsSecret": BUCKET_SECRET},
-            "config": {"remote.log.probe.interval.ms": 1000},
+            "bucket": {"url": BUCKET_URL, "credentialsSecret": BUCKET_SECRET},
+            "config": {"remote.log.probe.interval.ms": 1000, "remote.log.manager.task.retry.backoff.max.ms": 2000},
         }),
     };
     json!({"spec": spec})
+}
+
+/// Copies all values of `patch` into `target`. Unlike a merge patch it keeps nulls, so the result can remove fields.
+pub(super) fn merge(target: &mut Value, patch: &Value) {
+    match patch.as_object() {
+        Some(fields) if target.is_object() => fields.iter().for_each(|(key, value)| merge(&mut target[key], value)),
+        _ => target.clone_from(patch),
+    }
+}
+
+/// The name of a group in the spec, and a value for each of its fields that no other action uses.
+pub(super) fn other_values(group: FieldGroup) -> (&'static str, Value) {
+    let (endpoint, missing) = ("https://store.example.com", format!("{BUCKET_SECRET}-missing"));
+    match group {
+        FieldGroup::Bucket => (
+            "bucket",
+            json!({
+                "url": "s3://records/other", "endpoint": endpoint, "region": "other", "addressingStyle": "path",
+                "checksum": "sha256", "kmsKeyId": "other", "credentialsSecret": missing, "caSecret": missing,
+                "proxy": "http://proxy.example.com:3128",
+            }),
+        ),
+        FieldGroup::Backup => {
+            ("backup", json!({"restore": "Ask", "ignore": ["other"], "historyHours": 0, "dailyHistoryDays": 7}))
+        }
+        FieldGroup::RestoreFrom => (
+            "restoreFrom",
+            json!({
+                "url": "s3://records/other", "clusterName": "other/other", "clusterId": "other", "snapshot": 1,
+                "at": "2026-08-01T12:00:00Z", "newest": true, "acceptLoss": true, "endpoint": endpoint, "region": "other",
+                "addressingStyle": "path", "credentialsSecret": missing,
+            }),
+        ),
+    }
 }
 
 /// The beginning of a later minute.
@@ -106,7 +140,7 @@ fn authorization(place: Namespace) -> Value {
     json!({"type": "simple", "superUsers": super_users})
 }
 
-fn access(namespaces: &Namespaces) -> Value {
+pub(super) fn access(namespaces: &Namespaces) -> Value {
     let rule = |admitted: &[Namespace], prefix: &str, limits: Value| {
         let names: Vec<String> = admitted.iter().map(|namespace| namespaces.name(*namespace)).collect();
         let prefixes = json!({"topics": [prefix], "groups": [prefix], "users": [prefix]});

@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 //! The Clusters, the operator and the kubelets of one history. Performs its actions.
 
+mod advice;
 mod attacks;
 mod bucket;
 mod bucket_restore;
@@ -53,6 +54,14 @@ pub(super) struct World {
     deliveries: Deliveries,
     leaks: Leaks,
     slow_worker: Option<SlowWorker>,
+    /// The fields of the first Cluster's spec that a person would correct it to, as far as they change during a history.
+    intended: Value,
+    /// The kind and the reason of each piece of advice that was followed.
+    pub(super) followed: Vec<String>,
+    /// The write at which the operator is killed after the next step of a recovery, and whether the API server gets it.
+    next_kill: Option<(u64, bool)>,
+    /// The resources that a disaster has destroyed, until the Cluster is restored.
+    lost_members: Vec<Slot>,
     /// Makes passwords, requests and configs differ from all earlier ones.
     counter: u64,
     /// Number of actions that have really arrived during a reconciliation.
@@ -62,6 +71,10 @@ pub(super) struct World {
 impl World {
     pub(super) fn new(namespaces: Namespaces) -> Self {
         Self {
+            intended: json!({"access": specs::access(&namespaces)}),
+            followed: Vec::new(),
+            next_kill: None,
+            lost_members: Vec::new(),
             namespaces,
             kubelets: BTreeMap::new(),
             connection: Arc::default(),
@@ -162,6 +175,7 @@ impl World {
             secrets.extend(self.secrets(namespace).list().await?);
         }
         self.leaks.note(members.iter().chain(&secrets));
+        members.iter().try_for_each(super::advice::check)?;
         members.retain(|member| is_member_name(name(member)));
         let secrets: Arc<[Value]> = secrets.into();
         for (place, kubelet) in &self.kubelets {
@@ -202,6 +216,7 @@ impl World {
         let password = json!({"stringData": {"password": format!("password-{}", self.counter)}});
         match *action {
             Action::Settle => self.settle().await?,
+            Action::FollowAdvice(choice) => Box::pin(self.follow_any_advice(choice)).await?,
             Action::Create(slot, spec) => self.create(slot, spec).await?,
             Action::Edit(slot, edit) => self.edit(slot, edit).await?,
             Action::Move { from, to } => {
@@ -253,6 +268,11 @@ impl World {
             Action::ReplaceCa { name, steps } => Box::pin(self.replace_ca(name, steps)).await?,
             Action::RestoreAuthorities => Box::pin(self.restore_authorities()).await?,
             Action::RestoreFromBucket(restore) => Box::pin(self.restore_from_bucket(restore)).await?,
+            Action::MistypeUrl { has_backup, is_reverted } => {
+                Box::pin(self.mistype_url(has_backup, is_reverted)).await?;
+            }
+            Action::RevertFields { group, mask } => Box::pin(self.revert_fields(group, mask)).await?,
+            Action::RevertBackup => Box::pin(self.revert_backup()).await?,
             Action::RestoreCluster(cascade) => Box::pin(self.restore_cluster(cascade)).await?,
             Action::RestoreClaim { source, is_bound, keeps_cluster } => {
                 Box::pin(self.restore_claim(source, is_bound, keeps_cluster)).await?;
@@ -392,7 +412,8 @@ impl World {
             // A broker that has lost its data needs the operator to start again, and the checks need a broker.
             self.settle().await?;
         }
-        let patch = specs::cluster_patch(&self.namespaces, place, &self.expected[&place].resources.cluster, edit);
+        let patch =
+            specs::cluster_patch(&self.intended["access"], place, &self.expected[&place].resources.cluster, edit);
         self.patch_cluster(place, patch).await
     }
 

@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use anyhow::{Context as _, Result, ensure};
 use serde_json::{Value, json};
 
+use crate::histories::advice;
 use crate::histories::features::Feature;
 use crate::histories::inventory;
 use crate::histories::kubelet::{Kubelet, volumes};
@@ -52,6 +53,7 @@ impl Deliveries {
         check_connect(&connect, now).await.with_context(|| describe(&connect))?;
         let (has_worker, is_paused) = (now.namespaces.has(Feature::Worker), connect["spec"]["paused"] == true);
         let connectors = of(Kind::Connector).list().await?;
+        connectors.iter().chain([&connect]).try_for_each(advice::check)?;
         for connector in &connectors {
             let expected = match () {
                 () if is_paused || connector["spec"]["paused"] == true => "Paused",

@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use super::limits;
 use crate::histories::features::Feature;
 use crate::histories::resources::{
-    BUCKET_KEY, BUCKET_SECRET, CLUSTER, GROUP_SETTING, Kind, TOPIC_SETTING, UNKNOWN_ZONE, VALID_KEY, condition,
+    BUCKET_KEY, CLUSTER, GROUP_SETTING, Kind, MISTYPED_URL, TOPIC_SETTING, UNKNOWN_ZONE, VALID_KEY, condition,
     describe, file, is_deleted, is_true, items, name, state, text, uid,
 };
 use crate::histories::snapshot::{Snapshot, WORKING, subject};
@@ -70,14 +70,20 @@ fn check_bucket(now: &Snapshot) -> Result<&'static str> {
         !now.resources.is_rolled_out() || now.broker.has_bucket == is_wanted,
         "the Cluster is ready, but its broker has another store"
     );
-    let expected = match now.secret(cluster, BUCKET_SECRET) {
+    let (bucket, found) = (&cluster["spec"]["bucket"], condition(cluster, "BucketReady"));
+    // Only the hostile tenant has a tiered topic. A broker that has lost its data finds the snapshots that list it.
+    let may_conflict = cluster["spec"]["storage"]["type"] == "ephemeral" && now.namespaces.has(Feature::Hostile);
+    let expected = match now.secret(cluster, text(&bucket["credentialsSecret"])) {
         _ if !is_wanted => "",
+        _ if bucket["caSecret"].as_str().is_some_and(|name| now.secret(cluster, name).is_none()) => "SecretMissing",
         None => "SecretMissing",
         Some(_) if !now.broker.has_bucket => "Probing",
-        Some(secret) if file(secret, BUCKET_KEY).starts_with(VALID_KEY) => "Available",
-        Some(_) => "StoreError",
+        Some(secret) if bucket["url"] == MISTYPED_URL || !file(secret, BUCKET_KEY).starts_with(VALID_KEY) => {
+            "StoreError"
+        }
+        Some(_) if may_conflict && found["reason"] == "Conflict" => "Conflict",
+        Some(_) => "Available",
     };
-    let found = condition(cluster, "BucketReady");
     ensure!(text(&found["reason"]) == expected, "expected {expected:?} for the bucket: {found}");
     Ok(expected)
 }

@@ -15,7 +15,6 @@ use tokio::task::JoinSet;
 
 use super::bucket::Bucket;
 use super::volumes::Sandbox;
-use crate::histories::features::Feature;
 use crate::histories::inventory;
 use crate::histories::resources::{CLAIM, CLUSTER, Kind, Namespace, Namespaces, items, text, uid};
 
@@ -29,6 +28,8 @@ pub(super) struct Broker {
     running: RunningBroker,
     forwarded_ports: BTreeSet<String>,
     forwarders: JoinSet<()>,
+    /// The file that records that the volume has the objects of [`inventory::create_by_hand`], if the Cluster needs them.
+    prepared: Option<PathBuf>,
     pub(super) info: BrokerInfo,
     /// The broker's own store, and the source of its restore.
     pub(super) buckets: Vec<Bucket>,
@@ -53,7 +54,7 @@ impl Broker {
         place: Namespace,
     ) -> Result<Self> {
         // A start that fails may leave the directory behind, so the directory does not show that the volume was prepared.
-        let prepared = data.with_extension("prepared");
+        let prepared = (place == Namespace::Home).then(|| data.with_extension("prepared"));
         let mut config =
             Config::load(sandbox.localize("/etc/odradek/broker.yaml").as_ref(), env!("CARGO_PKG_VERSION"))?;
         (config.data_folder, config.coordination) = (data, Coordination::SingleBroker);
@@ -61,7 +62,7 @@ impl Broker {
         for listener in &mut config.listeners {
             listener.advertised = None;
         }
-        let buckets = Bucket::redirect(&mut config, sandbox, namespaces.has(Feature::Ephemeral))?;
+        let buckets = Bucket::redirect(&mut config, sandbox)?;
         let with_passwords = config.listeners.iter().find(|listener| listener.sasl.is_some());
         let info = BrokerInfo {
             pod: sandbox.pod.clone(),
@@ -75,16 +76,19 @@ impl Broker {
         let running = Box::pin(odradek_assembly::start(config, HostResources::default())).await;
         let running = running
             .inspect_err(|error| println!("the broker in {} does not start: {error}", namespaces.name(place)))?;
-        if !prepared.exists() && place == Namespace::Home && running.restore().is_none() {
+        Ok(Self { running, info, buckets, prepared, forwarded_ports: BTreeSet::new(), forwarders: JoinSet::new() })
+    }
+
+    /// Stands for the readiness probe, which fails during a restore. A broker that has started empty is prepared first.
+    pub(super) async fn probe(&self, namespaces: &Namespaces) -> Result<bool> {
+        if let Some(restore) = self.running.restore() {
+            return Ok(restore.stage == "Done");
+        }
+        if let Some(prepared) = self.prepared.as_ref().filter(|file| !file.exists()) {
             inventory::create_by_hand(namespaces).await.unwrap();
             std::fs::write(prepared, "")?;
         }
-        Ok(Self { running, info, buckets, forwarded_ports: BTreeSet::new(), forwarders: JoinSet::new() })
-    }
-
-    /// Stands for the readiness probe, which fails during a restore.
-    pub(super) fn is_ready(&self) -> bool {
-        self.running.restore().is_none_or(|restore| restore.stage == "Done")
+        Ok(true)
     }
 
     /// Does the work of kube-proxy while the bootstrap Service has a listener's new port, and this pod still has the old one.

@@ -4,10 +4,10 @@
 use std::path::PathBuf;
 
 use anyhow::{Context as _, Result};
-use odradek_assembly::config::{Config, StoreUrl, TieredStorage};
+use odradek_assembly::config::{Config, StoreConfig, StoreUrl, TieredStorage};
 
 use super::volumes::Sandbox;
-use crate::histories::resources::{BUCKET_KEY, VALID_KEY};
+use crate::histories::resources::{BUCKET_KEY, MISTYPED_URL, VALID_KEY};
 
 pub(super) struct Bucket {
     objects: PathBuf,
@@ -18,11 +18,8 @@ pub(super) struct Bucket {
 
 impl Bucket {
     /// Redirects the stores in the configuration: the broker's own store, and the source of a restore.
-    pub(super) fn redirect(config: &mut Config, sandbox: &Sandbox, is_ephemeral: bool) -> Result<Vec<Self>> {
-        // Each ephemeral volume gets its own objects, since a broker that has lost one would find its former snapshots,
-        // which is a bucket conflict.
-        let volume = &config.data_folder;
-        let server = if is_ephemeral { volume.with_extension("objects") } else { volume.with_file_name("objects") };
+    pub(super) fn redirect(config: &mut Config, sandbox: &Sandbox) -> Result<Vec<Self>> {
+        let server = config.data_folder.with_file_name("objects");
         let source = config.restore_from.as_mut().map(|restore| &mut restore.store);
         let mut buckets = Vec::new();
         for (name, store) in [("bucket", config.tiered_storage.as_mut()), ("source", source)] {
@@ -33,8 +30,12 @@ impl Bucket {
                 link: format!("{}/{name}", sandbox.root).into(),
                 key_file: credentials.join(BUCKET_KEY),
             };
-            store.url = StoreUrl::Directory(bucket.link.clone());
-            std::fs::create_dir_all(&bucket.objects)?;
+            if store.url.to_string() != MISTYPED_URL {
+                std::fs::create_dir_all(&bucket.objects)?;
+            }
+            // A directory has no endpoint, region or proxy.
+            let directory = StoreConfig::new(StoreUrl::Directory(bucket.link.clone()));
+            *store = StoreConfig { credentials_directory: Some(credentials.clone()), ..directory };
             bucket.check_credentials()?;
             buckets.push(bucket);
         }

@@ -74,7 +74,7 @@ pub(in crate::histories) fn files(
                 let mut beside =
                     objects.iter().filter(|of| of["metadata"]["namespace"] == pod["metadata"]["namespace"]);
                 let object = beside.find(|of| name(of) == wanted);
-                if object.is_none() && wanted == BUCKET_SECRET && source["optional"] == true {
+                if object.is_none() && wanted.starts_with(BUCKET_SECRET) && source["optional"] == true {
                     continue;
                 }
                 let object = object.with_context(|| format!("cannot mount {wanted}"))?;

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Loses the first Cluster with its volume and its Secrets, and restores it from its bucket.
+//! Loses the data of the first Cluster, and restores it from its bucket. If the Cluster stalls, the test follows its advice.
 //!
 //! The general checks are not told about the loss, so they still expect each topic with its id, and each client with its login.
 
@@ -11,19 +11,20 @@ use k8s_openapi::jiff::Timestamp;
 use kube::api::DeleteParams;
 use odradek_crds::names;
 use serde_json::{Value, json};
+use tokio::time::Instant;
 
 use super::{QUIET_TIME, World, retry, until_deleted};
 use crate::histories::actions::{
-    BucketRestore, ClusterEdit, ConnectAction, Credentials, Edit, RestoreMistake, SavedSecrets,
+    BucketRestore, ClusterEdit, ConnectAction, Credentials, Edit, Loss, RestoreMistake, RestoreRequest, SavedSecrets,
+    Sequel,
 };
-use crate::histories::checks::states::restore_request;
 use crate::histories::features::Feature;
 use crate::histories::inventory::{Inventory, run_command};
 use crate::histories::logins::Credential;
 use crate::histories::operator::Effect;
 use crate::histories::resources::{
-    BUCKET_SECRET, CLAIM, CLUSTER, Kind, MEMBER_NAMES, Namespace, POD, PROXY, REGISTRY, Slot, TOPIC_SETTING, condition,
-    describe, file, is_member_name, is_true, name, state, text, uid,
+    BUCKET_SECRET, BUCKET_URL, CLAIM, CLUSTER, Kind, MEMBER_NAMES, MISTYPED_URL, Namespace, POD, PROXY, REGISTRY, Slot,
+    TOPIC_SETTING, condition, describe, file, is_member_name, is_true, name, state, text, uid,
 };
 use crate::histories::snapshot::{is_working, subject};
 
@@ -52,21 +53,12 @@ impl Original {
         text(&self.cluster["status"]["clusterId"])
     }
 
-    /// The value of `restoreFrom`. It lists all fields, so that it replaces another value in a merge patch.
-    fn source(&self, mistake: Option<RestoreMistake>) -> Value {
-        // After an earlier restore, the bucket contains several clusters.
-        let id = is_true(&self.cluster, "Restored").then(|| self.cluster_id());
-        let url = &self.cluster["spec"]["bucket"]["url"];
-        let mut source = json!({"url": url, "clusterId": id, "snapshot": null, "credentialsSecret": null});
-        match mistake {
-            None => {}
-            Some(RestoreMistake::Url) => source["url"] = json!("s3://records/mistyped"),
-            Some(RestoreMistake::ClusterId) => source["clusterId"] = json!("mistyped"),
-            Some(RestoreMistake::Snapshot) => source["snapshot"] = json!(999_999),
-            Some(RestoreMistake::Credentials) => source["credentialsSecret"] = json!(READER_SECRET),
-            Some(RestoreMistake::Omitted) => source = Value::Null,
-        }
-        source
+    /// The value of `restoreFrom` that the person means. It lists the fields of all mistakes, so that it replaces them in a merge patch.
+    fn source(&self, names_id: bool, mistake: Option<RestoreMistake>) -> Value {
+        // An earlier snapshot of the Cluster's own name needs the id.
+        let id = (names_id || mistake == Some(RestoreMistake::Snapshot)).then(|| self.cluster_id());
+        let secret = (mistake == Some(RestoreMistake::Credentials)).then_some(READER_SECRET);
+        json!({"url": BUCKET_URL, "clusterId": id, "snapshot": null, "credentialsSecret": secret})
     }
 
     /// The Topic that comes back with a retention that would delete all its records.
@@ -89,88 +81,154 @@ impl Original {
 
 impl World {
     pub(super) async fn restore_from_bucket(&mut self, restore: BucketRestore) -> Result<()> {
-        Box::pin(self.enable_backup(restore.saved)).await?;
-        Box::pin(self.set_source_without_restart(json!({"url": "s3://records/unused"}))).await?;
-        let original = Box::pin(self.read_original()).await?;
-        let restored = condition(&original.cluster, "Restored");
-        ensure!(["Ignored", "Done"].contains(&text(&restored["reason"])), "a Cluster with data reports {restored}");
-
-        // Only the lost Cluster gets this interval, since each new recovery point is a write of the status.
-        let interval = json!({"spec": {"config": {"remote.log.snapshot.interval.ms": 4000}}});
-        self.patch_cluster(Namespace::Home, interval).await?;
-        let backed_up_at = Timestamp::now();
-        self.until_backed_up(backed_up_at).await?;
-        Box::pin(self.lose(&original)).await?;
-
-        Box::pin(self.create_again(&original, restore)).await?;
-        if let Some(mistake) = restore.mistake {
-            Box::pin(self.check_blocked(&original, mistake)).await?;
-            if let Some([_, write]) = restore.kills {
-                self.connection.disturb_write(write, restore.is_applied, Effect::Kill);
-            }
-            Box::pin(self.correct(&original, mistake)).await?;
+        if restore.loss == Loss::Namespace && restore.saved == SavedSecrets::Nothing {
+            Box::pin(self.repair_users()).await?;
         }
-        self.until_cluster(|cluster| is_true(cluster, "Restored")).await.context("the restore does not end")?;
-        let restored = self.namespaces.home(Kind::Cluster).get(CLUSTER).await?.context("no Cluster")?;
-        self.home().restore_request = restore_request(&restored);
+        Box::pin(self.enable_backup()).await?;
+        let policy = (restore.request == RestoreRequest::Automatic).then_some("Automatic");
+        self.patch_without_restart(json!({"backup": {"restore": policy}})).await?;
+        let original = Box::pin(self.read_original(restore.loss)).await?;
+        let backed_up_at = Box::pin(self.back_up()).await?;
+
+        let pod = self.kubelets[&Namespace::Home].broker().await?.pod;
+        self.home().volume = None;
+        if restore.loss == Loss::Namespace {
+            Box::pin(self.lose(&original)).await?;
+        }
+        if let Some([first, second]) = restore.kills {
+            self.connection.disturb_write(first, restore.is_applied, Effect::Kill);
+            self.next_kill = Some((second, restore.is_applied));
+        }
+        match restore.loss {
+            Loss::Namespace => Box::pin(self.create_again(&original, restore)).await?,
+            Loss::Volume => Box::pin(self.lose_volume(uid(&pod))).await?,
+        }
+        self.lost_members = original.members.iter().map(|(slot, _)| *slot).collect();
+        let stalls = Box::pin(self.recover(uid(&pod))).await.context("the restore does not end")?;
+        (self.next_kill, self.lost_members) = (None, Vec::new());
+        let records = self.read_records().await.map_err(|error| error.to_string());
+        ensure!(
+            records.as_ref() == Ok(&original.records),
+            "the broker serves without the records of its backup: {records:?}"
+        );
+        check_stalls(&original, restore, &stalls)?;
+
+        self.until_cluster(|cluster| is_true(cluster, "Restored")).await?;
         Box::pin(self.check_retention_is_kept(&original)).await?;
         self.settle().await?;
         Box::pin(self.check_restored(&original)).await?;
-        Box::pin(self.check_saved_secrets(&original, restore.saved)).await?;
+        let saved = if restore.loss == Loss::Volume { SavedSecrets::All } else { restore.saved };
+        Box::pin(self.check_saved_secrets(&original, saved)).await?;
         self.until_backed_up(backed_up_at).await?;
-        if restore.removes_field {
-            Box::pin(self.set_source_without_restart(Value::Null)).await?;
-        }
+        Box::pin(self.continue_with(restore.sequel)).await?;
         Box::pin(self.check_restart_changes_nothing()).await?;
         self.settle().await
     }
 
-    async fn enable_backup(&mut self, saved: SavedSecrets) -> Result<()> {
+    /// A User has to be reconciled to get into the new list of known users.
+    async fn repair_users(&mut self) -> Result<()> {
+        for slot in Slot::all(&self.namespaces.features).into_iter().filter(|slot| slot.kind == Kind::User) {
+            self.edit(slot, Edit::Repair).await?;
+        }
+        if self.namespaces.has(Feature::Connect) {
+            Box::pin(self.change_connect(ConnectAction::Pause(false))).await?;
+        }
+        Ok(())
+    }
+
+    /// Gives the Cluster a working backup, and writes a record.
+    pub(super) async fn enable_backup(&mut self) -> Result<()> {
         self.write_credentials(Namespace::Home, BUCKET_SECRET, Credentials::Valid).await?;
         for edit in [ClusterEdit::Repair, ClusterEdit::AddBucket] {
             self.edit_cluster(edit).await?;
         }
-        let config = json!({"remote.log.manager.task.retry.backoff.max.ms": 2000});
-        let patch = json!({"spec": {"backup": {}, "config": config}});
-        self.patch_cluster(Namespace::Home, patch).await?;
-        if saved == SavedSecrets::Nothing {
-            // A User has to be reconciled to get into the new list of known users.
-            for slot in Slot::all(&self.namespaces.features).into_iter().filter(|slot| slot.kind == Kind::User) {
-                self.edit(slot, Edit::Repair).await?;
-            }
-            if self.namespaces.has(Feature::Connect) {
-                Box::pin(self.change_connect(ConnectAction::Pause(false))).await?;
-            }
+        let patch = json!({"spec": {"backup": {}}});
+        if self.namespaces.has(Feature::Ephemeral) && self.home().resources.cluster["spec"]["backup"].is_null() {
+            // The restart loses the volume. The next broker asks what to do if it finds the snapshots of tiered topics.
+            self.settle().await?;
+            let pod = self.kubelets[&Namespace::Home].broker().await?.pod;
+            self.patch_cluster(Namespace::Home, patch).await?;
+            retry(async || self.ensure_stopped(uid(&pod)).await).await?;
+            Box::pin(self.recover(uid(&pod))).await?;
+        } else {
+            self.patch_cluster(Namespace::Home, patch).await?;
         }
         self.settle().await?;
         run_command(&self.namespaces, &["produce", RECORDS, "--create"], self.counter.to_string()).await.map(drop)
     }
 
-    async fn set_source(&mut self, source: Value) -> Result<()> {
-        self.patch_cluster(Namespace::Home, json!({"spec": {"restoreFrom": source}})).await
+    /// Waits until the backup contains everything that was written so far. Returns the time at which the wait began.
+    pub(super) async fn back_up(&mut self) -> Result<Timestamp> {
+        // The interval is short only for a while, since each new recovery point is a write of the status.
+        self.set_snapshot_interval(Some(2000)).await?;
+        let now = Timestamp::now();
+        self.until_backed_up(now).await?;
+        self.set_snapshot_interval(None).await?;
+        Ok(now)
     }
 
-    async fn set_source_without_restart(&mut self, source: Value) -> Result<()> {
+    pub(super) async fn set_snapshot_interval(&self, millis: Option<u64>) -> Result<()> {
+        let patch = json!({"spec": {"config": {"remote.log.snapshot.interval.ms": millis}}});
+        self.namespaces.home(Kind::Cluster).patch(CLUSTER, patch).await.map(drop)
+    }
+
+    async fn continue_with(&mut self, sequel: Sequel) -> Result<()> {
+        let mut cluster = self.home().resources.cluster.clone();
+        let has_request = cluster["spec"]["restoreFrom"].is_object();
+        match sequel {
+            Sequel::RemoveRequest if has_request => {}
+            Sequel::Nothing | Sequel::RemoveRequest => return Ok(()),
+            Sequel::SecondRequest => self.patch_without_restart(json!({"restoreFrom": {"snapshot": 1}})).await?,
+            Sequel::SecondDrill => {
+                self.patch_cluster(Namespace::Home, json!({"spec": {"deletionPolicy": "Retain"}})).await?;
+                self.delete_cluster().await?;
+                cluster["spec"]["restoreFrom"]["url"] = json!(BUCKET_URL);
+                self.namespaces.home(Kind::Cluster).create(CLUSTER, &cluster).await?;
+                self.settle().await?;
+            }
+        }
         let before = self.kubelets[&Namespace::Home].broker().await?.pod;
-        self.set_source(source).await?;
+        Box::pin(self.follow_condition("Restored")).await?;
+        self.ensure_same_pod(&before).await
+    }
+
+    async fn patch_without_restart(&mut self, spec: Value) -> Result<()> {
+        let before = self.kubelets[&Namespace::Home].broker().await?.pod;
+        self.patch_cluster(Namespace::Home, json!({"spec": spec})).await?;
         self.settle().await?;
+        self.ensure_same_pod(&before).await
+    }
+
+    async fn ensure_same_pod(&self, before: &Value) -> Result<()> {
         let after = self.kubelets[&Namespace::Home].broker().await?.pod;
-        ensure!(uid(&before) == uid(&after), "a change of restoreFrom has restarted a broker with data");
+        ensure!(uid(before) == uid(&after), "a field for restores has restarted a broker with data");
         Ok(())
     }
 
-    async fn read_records(&self) -> Result<String> {
+    async fn ensure_stopped(&self, pod: &str) -> Result<()> {
+        let broker = self.kubelets[&Namespace::Home].broker().await;
+        ensure!(!broker.is_ok_and(|broker| uid(&broker.pod) == pod), "the former broker still runs");
+        Ok(())
+    }
+
+    pub(super) async fn read_records(&self) -> Result<String> {
         run_command(&self.namespaces, &["consume", RECORDS, "--exit-at-end"], String::new()).await
     }
 
-    async fn read_original(&self) -> Result<Original> {
+    async fn read_original(&self, loss: Loss) -> Result<Original> {
         let resources = &self.expected[&Namespace::Home].resources;
         let of_cluster = self.secrets(Namespace::Home).list().await?.into_iter();
         let of_cluster = of_cluster.filter(|secret| name(secret).starts_with("c-"));
+        // A Cluster that is created again on the operator's advice gets new Secrets in place of those that it owned.
+        let of_cluster =
+            of_cluster.filter(|secret| loss == Loss::Namespace || secret["metadata"]["ownerReferences"].is_null());
         let mut secrets: Vec<_> = of_cluster.map(|secret| (Namespace::Home, secret)).collect();
         // Resources that compete for a name or for a limit keep their statuses, since another one could otherwise win.
         let is_lost = |member: &Value| {
-            resources.includes(member) && is_working(member) && resources.claimants(subject(member)).len() == 1
+            loss == Loss::Namespace
+                && resources.includes(member)
+                && is_working(member)
+                && resources.claimants(subject(member)).len() == 1
         };
         let (slots, mut members) = (Slot::all(&self.namespaces.features), Vec::new());
         for slot in slots.into_iter().filter(|slot| !Namespace::LIMITED.contains(&slot.namespace)) {
@@ -188,7 +246,7 @@ impl World {
         Ok(Original { cluster: resources.cluster.clone(), members, secrets, kafka, records, events })
     }
 
-    async fn until_cluster(&self, holds: impl Fn(&Value) -> bool) -> Result<()> {
+    pub(super) async fn until_cluster(&self, holds: impl Fn(&Value) -> bool) -> Result<()> {
         retry(async || {
             let cluster = self.namespaces.home(Kind::Cluster).get(CLUSTER).await?.context("no Cluster")?;
             ensure!(holds(&cluster), "{} has the status {}", describe(&cluster), cluster["status"]);
@@ -203,11 +261,18 @@ impl World {
             let point = text(&cluster["status"]["backup"]["recoveryPoint"]).parse::<Timestamp>();
             is_true(cluster, "BackedUp") && point.is_ok_and(|point| point >= time)
         };
-        self.until_cluster(is_backed_up).await.with_context(|| format!("the recovery point does not reach {time}"))
+        let reached = retry(async || {
+            // The operator would otherwise ask the brokers only every 30 s.
+            let touch = json!({"metadata": {"annotations": {"example.com/touched": Timestamp::now().to_string()}}});
+            let cluster = self.namespaces.home(Kind::Cluster).patch(CLUSTER, touch).await?.context("no Cluster")?;
+            ensure!(is_backed_up(&cluster), "{} has the status {}", describe(&cluster), cluster["status"]);
+            Ok(())
+        });
+        reached.await.with_context(|| format!("the recovery point does not reach {time}"))
     }
 
     /// Deletes the Cluster before its Topics and Users, so that their deletion cannot reach the broker and the backup.
-    async fn lose(&mut self, original: &Original) -> Result<()> {
+    async fn lose(&self, original: &Original) -> Result<()> {
         let (params, lease) = (DeleteParams::background(), names::controller_lease(CLUSTER));
         self.namespaces.home(Kind::Cluster).delete(CLUSTER, &params).await?;
         for (kind, name) in [
@@ -229,7 +294,18 @@ impl World {
         for (place, secret) in &original.secrets {
             self.secrets(*place).delete(name(secret), &params).await?;
         }
-        self.home().volume = None;
+        Ok(())
+    }
+
+    async fn lose_volume(&self, pod: &str) -> Result<()> {
+        // The operator learns of both deletions together, as after the loss of a node with its disk.
+        *self.connection.delayed_until.lock().unwrap() = Some(Instant::now() + Duration::from_secs(2));
+        for (kind, name) in [(Kind::PersistentVolumeClaim, CLAIM), (Kind::Pod, POD)] {
+            self.namespaces.home(kind).delete(name, &DeleteParams::default()).await?;
+        }
+        retry(async || self.ensure_stopped(pod).await).await?;
+        self.connection.wait_for_watches().await;
+        self.connection.wait_until_idle(QUIET_TIME).await;
         Ok(())
     }
 
@@ -239,23 +315,31 @@ impl World {
             ensure!(created.is_some(), "Secret {} was written again after its loss", name(secret));
         }
         let mut cluster = original.cluster.clone();
-        cluster["spec"]["restoreFrom"] = original.source(restore.mistake);
+        if let RestoreRequest::From { names_id, mistake } = restore.request {
+            self.intended["restoreFrom"] = original.source(names_id, mistake);
+            let spec = &mut cluster["spec"];
+            spec["restoreFrom"] = self.intended["restoreFrom"].clone();
+            match mistake {
+                None => {}
+                Some(RestoreMistake::Url) => spec["restoreFrom"]["url"] = json!("s3://records/mistyped"),
+                Some(RestoreMistake::ClusterId) => spec["restoreFrom"]["clusterId"] = json!("mistyped"),
+                Some(RestoreMistake::Snapshot) => spec["restoreFrom"]["snapshot"] = json!(999_999),
+                Some(RestoreMistake::BucketUrl) => spec["bucket"]["url"] = json!(MISTYPED_URL),
+                Some(RestoreMistake::Credentials) => {
+                    self.write_credentials(Namespace::Home, READER_SECRET, Credentials::Wrong).await?;
+                }
+            }
+        }
         if restore.saved == SavedSecrets::Nothing {
             self.allow_new_credentials("");
             // The annotations may ask for a step in the replacement of a CA that no longer exists.
             cluster["metadata"]["annotations"] = Value::Null;
-        }
-        if restore.mistake == Some(RestoreMistake::Credentials) {
-            self.write_credentials(Namespace::Home, READER_SECRET, Credentials::Wrong).await?;
         }
         for (slot, member) in &original.members {
             self.objects(*slot).create(slot.name(), member).await?.with_context(|| format!("{slot:?} still exists"))?;
         }
         if let Some((slot, _)) = original.mistaken_topic() {
             self.objects(*slot).patch(slot.name(), json!({"spec": {"config": {TOPIC_SETTING: "1"}}})).await?;
-        }
-        if let Some([write, _]) = restore.kills {
-            self.connection.disturb_write(write, restore.is_applied, Effect::Kill);
         }
         self.namespaces
             .home(Kind::Cluster)
@@ -265,38 +349,15 @@ impl World {
             .map(drop)
     }
 
-    /// Checks that the status names the mistake, and that clients and resources wait.
-    async fn check_blocked(&self, original: &Original, mistake: RestoreMistake) -> Result<()> {
-        let (type_, reason, cause) = match mistake {
-            RestoreMistake::Url => ("Restored", "Blocked", "contains no "),
-            RestoreMistake::ClusterId => ("Restored", "Blocked", "mistyped"),
-            RestoreMistake::Snapshot => ("Restored", "Blocked", "contains no snapshot 999999"),
-            RestoreMistake::Credentials => ("Restored", "Blocked", "credentials"),
-            RestoreMistake::Omitted => ("Stalled", "VolumesNotRestored", "restoreFrom"),
-        };
-        let is_blocked = |cluster: &Value| {
-            let found = condition(cluster, type_);
-            let is_usable = is_true(cluster, "Ready") || is_true(cluster, "Available");
-            found["reason"] == reason && text(&found["message"]).contains(cause) && !is_usable
-        };
-        self.until_cluster(is_blocked).await.with_context(|| format!("expected {reason} with {cause:?}"))?;
+    /// Checks that clients and the lost resources wait while a Cluster without data is stalled.
+    pub(super) async fn check_closed_to_clients(&self, cluster: &Value) -> Result<()> {
+        ensure!(!is_true(cluster, "Ready") && !is_true(cluster, "Available"), "usable: {}", describe(cluster));
         let read = tokio::time::timeout(CLIENT_TIMEOUT, Inventory::read(&self.namespaces, Namespace::Home)).await;
         ensure!(!matches!(read, Ok(Ok(_))), "the broker serves a client before the end of the restore");
-        for (slot, _) in &original.members {
+        for slot in &self.lost_members {
             let member = self.objects(*slot).get(slot.name()).await?.with_context(|| format!("{slot:?} is gone"))?;
             ensure!(!is_working(&member), "{slot:?} is {} before the end of the restore", state(&member));
         }
-        Ok(())
-    }
-
-    async fn correct(&mut self, original: &Original, mistake: RestoreMistake) -> Result<()> {
-        if mistake != RestoreMistake::Credentials {
-            return self.set_source(original.source(None)).await;
-        }
-        self.write_credentials(Namespace::Home, READER_SECRET, Credentials::Valid).await?;
-        let secrets = self.secrets(Namespace::Home).list().await?;
-        // This updates the mounted files even if it fails for the pod of a service that cannot start yet.
-        drop(self.kubelets[&Namespace::Home].sync(&secrets).await);
         Ok(())
     }
 
@@ -322,8 +383,6 @@ impl World {
         ensure!(cluster["status"]["clusterId"] != old_id, "the restored Cluster has the id of the lost one");
         let outcome = text(&condition(cluster, "Restored")["message"]);
         ensure!(outcome.contains(old_id), "the status names another source than {old_id}: {outcome}");
-        let records = self.read_records().await?;
-        ensure!(records == original.records, "{RECORDS} contains {records:?}, expected {:?}", original.records);
 
         let kafka = Inventory::read(&self.namespaces, Namespace::Home).await?;
         let is_checked = |name: &str| !name.starts_with("h-") && name != "__transaction_state";
@@ -389,4 +448,25 @@ impl World {
         }
         Ok(versions)
     }
+}
+
+/// Checks that the Cluster has asked a person exactly if it had to, and that it has named the mistake.
+fn check_stalls(original: &Original, restore: BucketRestore, stalls: &[String]) -> Result<()> {
+    let cause = match restore.request {
+        RestoreRequest::From { mistake, .. } => mistake.map(|mistake| match mistake {
+            RestoreMistake::Url => "contains no ",
+            RestoreMistake::ClusterId => "mistyped",
+            RestoreMistake::Snapshot => "contains no snapshot 999999",
+            RestoreMistake::Credentials => "credentials",
+            RestoreMistake::BucketUrl => "spec.bucket",
+        }),
+        _ if restore.loss == Loss::Volume => Some("create it again"),
+        // The field is left over from an earlier restore, and may or may not select the current backup.
+        _ if original.cluster["spec"]["restoreFrom"].is_object() => return Ok(()),
+        RestoreRequest::Ask => Some("spec.backup.restore"),
+        RestoreRequest::Automatic => None,
+    };
+    let fits = cause.map_or(stalls.is_empty(), |cause| stalls.first().is_some_and(|first| first.contains(cause)));
+    ensure!(fits, "expected a stall for {cause:?}, but the Cluster has reported {stalls:?}");
+    Ok(())
 }
