@@ -4,11 +4,17 @@
 use std::future::Future;
 use std::time::Duration;
 
+use kube::core::Status;
 use thiserror::Error;
 
 /// Timeout of a call to the API server. The server's own limit is 60 s, but after 10 s it is better to retry with
 /// fresh data.
 pub const CALL_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Maximum number of invalid fields in a message, and the maximum length of each. With two names of 253 characters, they leave
+/// room for the next step in the 2,048 characters of a condition.
+const MAX_CAUSES: usize = 3;
+const MAX_CAUSE_LENGTH: usize = 400;
 
 /// Why a call failed.
 #[derive(Debug, Error)]
@@ -32,9 +38,23 @@ pub enum CallError {
 /// What the API server says, without the code and the details of its answer.
 fn describe(error: &kube::Error) -> String {
     match error {
-        kube::Error::Api(status) if !status.message.is_empty() => status.message.clone(),
+        kube::Error::Api(status) if !status.message.is_empty() => {
+            describe_invalid_fields(status).unwrap_or_else(|| status.message.clone())
+        }
         other => other.to_string(),
     }
+}
+
+/// The first of several invalid fields, in a fixed order. The API server lists the entries of a map in a random order. A condition
+/// that quoted its list would change with each retry, and would be cut off before its next step.
+fn describe_invalid_fields(status: &Status) -> Option<String> {
+    let causes = &status.details.as_ref().filter(|details| status.code == 422 && details.causes.len() > 1)?.causes;
+    let (subject, _) = status.message.split_once(": ")?;
+    let mut problems: Vec<String> = causes.iter().map(|cause| format!("{}: {}", cause.field, cause.message)).collect();
+    problems.sort_unstable();
+    let quoted: Vec<String> =
+        problems.iter().take(MAX_CAUSES).map(|text| format!("{text:.MAX_CAUSE_LENGTH$}")).collect();
+    Some(format!("{subject}: {} ({} problems in all)", quoted.join(", "), problems.len()))
 }
 
 impl CallError {
@@ -72,8 +92,6 @@ pub async fn with_timeout<T>(
 
 #[cfg(test)]
 mod tests {
-    use kube::core::Status;
-
     use super::*;
 
     #[tokio::test]
@@ -84,5 +102,18 @@ mod tests {
         assert_eq!(error.code(), Some(403));
         let expected = "create PersistentVolumeClaim data-c-0: persistentvolumeclaims is forbidden: exceeded quota";
         assert_eq!(error.to_string(), expected);
+    }
+
+    #[test]
+    fn the_order_of_invalid_fields_does_not_change_the_message() {
+        let message = |labels: [&str; 4]| {
+            let causes = labels.map(|label| serde_json::json!({"field": "labels", "message": label.repeat(900)}));
+            let message = format!("Secret \"a\" is invalid: {labels:?}");
+            let status = serde_json::json!({"code": 422, "message": message, "details": {"causes": causes}});
+            describe(&kube::Error::Api(Box::new(serde_json::from_value(status).unwrap())))
+        };
+        let first = message(["a", "b", "c", "d"]);
+        assert_eq!(first, message(["d", "c", "a", "b"]));
+        assert!(first.starts_with("Secret \"a\" is invalid: labels: aaa") && first.len() < 1300, "{first}");
     }
 }
