@@ -6,7 +6,6 @@
 //! [`Backups::verify`] finds any damage that would stop it.
 pub(crate) mod download;
 mod names;
-pub(crate) mod parallel;
 pub(crate) mod snapshots;
 pub(crate) mod walk;
 mod window;
@@ -22,11 +21,11 @@ use odradek_platform::clock::Clock;
 use odradek_tiering::bucket_manager::max_snapshot_bytes;
 pub use odradek_tiering::bucket_manager::{MAX_CLUSTER_NAME_BYTES, NamedBackup, SnapshotKind};
 
-use self::parallel::in_parallel;
 use self::snapshots::{Snapshot, SnapshotReader};
 pub use self::snapshots::{format_time, parse_time};
 use self::walk::{PartitionChain, Walk, WalkOutcome};
 use crate::bucket::{Bucket, RemoteError};
+use crate::parallel::in_parallel;
 
 /// Each prefix costs a listing. A store with more prefixes than this is probably not meant for clusters.
 pub(crate) const MAX_PREFIXES: usize = 1000;
@@ -312,14 +311,21 @@ impl Backups {
     /// # Errors
     /// Fails if the store is unavailable, or contains more than 1,000 prefixes.
     pub async fn clusters(&self) -> Result<Vec<ClusterId>, BackupError> {
+        let prefixes = self.prefixes().await?;
+        let clusters = in_parallel(prefixes.len(), |index| self.with_snapshot(&prefixes[index])).await?;
+        Ok(clusters.into_iter().flatten().collect())
+    }
+
+    /// The other clusters that have any object in the store.
+    async fn prefixes(&self) -> Result<Vec<ClusterId>, BackupError> {
         let root = self.root();
         let Some(prefixes) = root.with_retries(|| root.list_prefixes(MAX_PREFIXES)).await? else {
             return Err(BackupError::Choice(format!(
                 "the store contains more than {MAX_PREFIXES} prefixes; check the URL, or specify the cluster id"
             )));
         };
-        let clusters = in_parallel(prefixes.len(), |index| self.cluster_at(&prefixes[index])).await?;
-        Ok(clusters.into_iter().flatten().collect())
+        let clusters = prefixes.iter().filter_map(|prefix| ClusterId::new(prefix.trim_end_matches('/')).ok());
+        Ok(clusters.filter(|cluster| Some(cluster) != self.own_cluster.as_ref()).collect())
     }
 
     /// The snapshots of a cluster that match the filter. Only their headers are read.
@@ -421,13 +427,9 @@ impl Backups {
         SnapshotReader { bucket: Arc::new(bucket), max_bytes: self.max_snapshot_bytes }
     }
 
-    async fn cluster_at(&self, prefix: &str) -> Result<Option<ClusterId>, BackupError> {
-        let cluster = ClusterId::new(prefix.trim_end_matches('/')).ok();
-        let Some(cluster) = cluster.filter(|cluster| Some(cluster) != self.own_cluster.as_ref()) else {
-            return Ok(None);
-        };
-        let listed = self.reader(&cluster).list(None).await?;
-        Ok((!listed.is_empty()).then_some(cluster))
+    async fn with_snapshot(&self, cluster: &ClusterId) -> Result<Option<ClusterId>, BackupError> {
+        let listed = self.reader(cluster).list(None).await?;
+        Ok((!listed.is_empty()).then(|| cluster.clone()))
     }
 }
 

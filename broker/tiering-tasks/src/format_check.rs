@@ -19,9 +19,9 @@ use odradek_tiering::keys::{PROBE_PREFIX, ParsedKey, SNAPSHOT_PREFIX, parse_key}
 use odradek_tiering::{FooterHeader, TRAILER_BYTES};
 use parking_lot::Mutex;
 
-use crate::backups::parallel::in_parallel;
 use crate::backups::{Backups, MAX_PREFIXES};
 use crate::bucket::{Bucket, ListedKey, Precondition, RemoteError};
+use crate::parallel::in_parallel;
 
 /// The number of snapshots, and of objects, that are examined. The first intact one decides.
 const MAX_SAMPLES: usize = 5;

@@ -24,6 +24,7 @@ mod known_fallbacks;
 mod log_reads;
 mod membership;
 mod merges;
+mod parallel;
 mod probe;
 pub mod reads;
 mod replica_source;

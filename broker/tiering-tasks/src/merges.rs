@@ -12,9 +12,9 @@ use odradek_tiering::Footer;
 use odradek_tiering::keys::object_key;
 use odradek_tiering::merge::{MergeInput, merge_objects};
 
-use crate::backups::parallel::in_parallel;
 use crate::bucket::{Bucket, RemoteError};
 use crate::chain;
+use crate::parallel::in_parallel;
 
 /// How long the reads of the inputs may transfer nothing. It is well below the 75 s that a stage of a flush lasts.
 ///

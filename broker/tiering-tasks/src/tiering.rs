@@ -122,6 +122,7 @@ pub struct Tiering {
     failure: Arc<FatalFailure>,
     runtime: Handle,
     probes_when_unused: bool,
+    cluster_name: Option<String>,
 }
 
 impl Tiering {
@@ -192,21 +193,23 @@ impl Tiering {
             clock: Arc::clone(&context.replicas.clock),
             random: Arc::clone(&context.random),
             steps: steps.clone(),
-            cluster_name,
+            cluster_name: cluster_name.clone(),
             restore,
             memory_bytes: memory_bytes / 4,
         });
-        Arc::new(Self { context, reads, steps, bucket_manager, failure, runtime, probes_when_unused })
+        Arc::new(Self { context, reads, steps, bucket_manager, failure, runtime, probes_when_unused, cluster_name })
     }
 
     /// Starts the tasks. They end as soon as `stopping` is cancelled, even if they are waiting for the store.
     pub fn spawn_tasks(self: &Arc<Self>, tasks: &TaskTracker, stopping: &CancellationToken) {
-        let Self { context, reads, steps, bucket_manager, failure, runtime, probes_when_unused } = &**self;
+        let Self { context, reads, steps, bucket_manager, failure, runtime, probes_when_unused, cluster_name } =
+            &**self;
         steps.start();
         let downloads =
             until_stopped(stopping.clone(), Box::pin(Arc::clone(&steps.downloads).run(Arc::clone(context))));
         let uploads = until_stopped(stopping.clone(), scheduler::run(Arc::clone(context)));
-        let probes = until_stopped(stopping.clone(), probe::run(Arc::clone(context), *probes_when_unused));
+        let probes =
+            until_stopped(stopping.clone(), probe::run(Arc::clone(context), *probes_when_unused, cluster_name.clone()));
         failure.spawn(runtime, "uploads and tiered retention", tasks.track_future(uploads));
         failure.spawn(runtime, "probe of the object store", tasks.track_future(probes));
         failure.spawn(runtime, "remote reads", tasks.track_future(Box::pin(Arc::clone(reads).run(stopping.clone()))));

@@ -7,6 +7,7 @@ use odradek_model::ClusterId;
 use odradek_tiering::bucket_manager::NamedBackup;
 
 use super::{BackupError, Backups, MAX_NAMED_CLUSTERS, RestoreChoice, format_time};
+use crate::probe;
 
 impl Backups {
     /// The name and the source of a cluster; `None` if it has no name, or no snapshot.
@@ -23,15 +24,25 @@ impl Backups {
     pub(crate) async fn current_of(&self, name: &str, ignored: &[ClusterId]) -> Result<Vec<ClusterId>, BackupError> {
         let mut all = Vec::new();
         // One at a time, since a snapshot without a name is read whole.
-        for cluster in self.clusters().await? {
+        for cluster in self.prefixes().await? {
             match self.identify(&cluster).await {
-                Ok(found) => all.extend(found.filter(|found| found.lineage.name == name)),
+                Ok(Some(found)) => all.extend(Some(found).filter(|found| found.lineage.name == name)),
+                Ok(None) if ignored.contains(&cluster) => {}
+                Ok(None) => {
+                    let probes = probe::read_all(&self.reader(&cluster).bucket).await?;
+                    if probes.iter().any(|probe| probe.backup_of.as_deref() == Some(name)) {
+                        return Err(BackupError::Unreadable(format!(
+                            "cluster {cluster} has had a backup of {name}, but its snapshots are missing; put them back, \
+                             or, if you do not need that backup, add {cluster} to spec.backup.ignore"
+                        )));
+                    }
+                }
                 Err(error @ BackupError::Store(_)) => return Err(error),
                 Err(_) if ignored.contains(&cluster) => {}
                 Err(error) => {
                     return Err(BackupError::Unreadable(format!(
-                        "cannot tell whether the backup of cluster {cluster} belongs to {name}: {error}; put its snapshots \
-                         back, or, if you do not need that backup, add {cluster} to spec.backup.ignore"
+                        "cannot tell whether the backup of cluster {cluster} belongs to {name}: {error}; make its snapshots \
+                         readable, or, if you do not need that backup, add {cluster} to spec.backup.ignore"
                     )));
                 }
             }

@@ -17,9 +17,9 @@ use odradek_tiering::bucket_manager::{
 };
 use odradek_tiering::keys::{ParsedKey, SNAPSHOT_PREFIX, parse_key, snapshot_key};
 
-use super::parallel::{MAX_PARALLEL, in_parallel};
 use super::{BackupError, RestoreChoice, SnapshotFilter, SnapshotInfo, SnapshotList};
 use crate::bucket::{Bucket, RemoteError};
+use crate::parallel::{MAX_PARALLEL, in_parallel};
 
 /// A listing keeps this number of snapshots, which take 32 MB. That is a history of nine years with the default interval.
 const MAX_LISTED_SNAPSHOTS: usize = 1_000_000;
@@ -157,7 +157,11 @@ impl SnapshotReader {
         ListedSnapshot { name, size, .. }: ListedSnapshot,
     ) -> Result<Option<Lineage>, BackupError> {
         let (key, length) = (snapshot_key(name), size.min(MAX_LINEAGE_END as u64));
-        let bytes = self.bucket.with_retries(|| self.bucket.get(&key, 0..length)).await?;
+        let bytes = match self.bucket.with_retries(|| self.bucket.get(&key, 0..length)).await {
+            // An archived object is refused permanently, so a person has to be able to ignore its cluster.
+            Err(error) if self.bucket.is_last_rejection(&error) => return Err(self.unreadable(name, error)),
+            bytes => bytes?,
+        };
         let lineage = decode_lineage(&bytes).map_err(|reason| self.unreadable(name, reason))?;
         if lineage.is_none() {
             self.read(name, size).await?;

@@ -32,10 +32,10 @@ use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 
 use super::Loss;
-use super::parallel::{MAX_PARALLEL, in_parallel};
 use super::snapshots::Snapshot;
 use super::window::ReadWindow;
 use crate::bucket::{Bucket, RemoteError};
+use crate::parallel::{MAX_PARALLEL, in_parallel};
 use crate::replica_source::producers_of;
 use crate::{chain, fallback};
 

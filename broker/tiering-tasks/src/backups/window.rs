@@ -59,7 +59,7 @@ mod tests {
     use tokio::time::{sleep, timeout};
 
     use super::*;
-    use crate::backups::parallel::in_parallel;
+    use crate::parallel::in_parallel;
 
     #[tokio::test(start_paused = true)]
     async fn no_read_times_out_on_a_slow_link_and_a_fast_link_gets_the_whole_window() {

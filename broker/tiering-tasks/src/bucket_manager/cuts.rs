@@ -19,7 +19,7 @@ use tracing::{debug, warn};
 use super::flush::{FIRST_PAUSE, MAX_PAUSE, flush_all};
 use super::requests::alter_backup_fully;
 use super::{BucketManager, ManagerError, ManagerParts};
-use crate::backups::parallel::in_parallel;
+use crate::parallel::in_parallel;
 
 /// Each attempt can delay commits by a second. So a broker that keeps failing costs them at most this many seconds in an interval.
 const MAX_ATTEMPTS: u32 = 4;

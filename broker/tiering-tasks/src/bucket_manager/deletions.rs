@@ -21,9 +21,9 @@ use super::requests::{Listing, alter_backup_fully, execute};
 use super::restores::wait_for_old_snapshots;
 use super::snapshots::{Uploaded, list_and_check};
 use super::{BucketManager, ManagerError, Term};
-use crate::backups::parallel::in_parallel;
 use crate::bucket::{ListedKey, RemoteError};
 use crate::fallback;
+use crate::parallel::in_parallel;
 
 /// What the status says that the controller cannot do.
 pub(super) const WORK: &str = "delete unneeded objects";

@@ -19,8 +19,8 @@ use super::deletions::{DELETE_DELAY, FULL_LISTING_INTERVAL, Pass, Track, WORK, r
 use super::requests::Listing;
 use super::snapshots::{Uploaded, interval, list_and_check};
 use super::{BucketManager, ManagerError, Term};
-use crate::backups::parallel::in_parallel;
 use crate::bucket::RemoteError;
+use crate::parallel::in_parallel;
 
 /// The number of snapshots in one deletion, which is the limit of S3, and in one batch of reads.
 const BATCH_SNAPSHOTS: usize = 1000;

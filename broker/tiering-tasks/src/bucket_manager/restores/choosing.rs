@@ -112,7 +112,8 @@ pub(super) async fn choose(
              {confirmation} to restore these, or add that id to spec.backup.ignore to start empty"
         )));
     }
-    let probes = probe::read_times(&own_store.reader(&cluster).bucket).await?;
+    let probes = probe::read_all(&own_store.reader(&cluster).bucket).await?;
+    let probes: Vec<Timestamp> = probes.iter().map(|probe| probe.time_ms).collect();
     let last_ms = probes.iter().copied().chain(newest.as_ref().map(|info| info.created_ms)).max();
     let watch = observe(watch, (cluster.clone(), newest.map(|info| info.number), probes));
     let silence = parts.settings.time("remote.log.probe.interval.ms") * MISSED_PROBES;

@@ -13,9 +13,9 @@ use odradek_wire::private::BackupStepRequest;
 use tokio::time::Instant;
 
 use super::{MAX_SILENT_ROUNDS, POLL_INTERVAL, check_no_conflict, commit, show_problem, show_progress};
-use crate::backups::parallel::in_parallel;
 use crate::bucket_manager::flush::flush_partitions;
 use crate::bucket_manager::{BucketManager, ManagerError, ManagerParts};
+use crate::parallel::in_parallel;
 
 /// The upload of the lowered offsets is small. If it takes longer than this, the status shows a problem.
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(30);

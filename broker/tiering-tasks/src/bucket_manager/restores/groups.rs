@@ -16,11 +16,11 @@ use tokio::sync::Semaphore;
 
 use self::replay::Replay;
 use super::own_snapshots;
-use crate::backups::parallel::in_parallel;
 use crate::backups::snapshots::Snapshot;
 use crate::backups::{BackupError, RestoreChoice};
 use crate::bucket_manager::{BucketManager, ManagerParts};
 use crate::chain;
+use crate::parallel::in_parallel;
 
 /// At 50 ms for each object, this is enough for 12,000 objects in each partition. A week of backups has about 2,000.
 const SEARCH_TIMEOUT: Duration = Duration::from_mins(10);

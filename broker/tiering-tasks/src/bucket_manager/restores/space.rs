@@ -8,11 +8,11 @@ use odradek_tiering::keys::{ParsedKey, parse_key};
 use odradek_wire::private::BackupStepRequest;
 
 use super::{MAX_SILENT_ROUNDS, POLL_INTERVAL};
-use crate::backups::parallel::in_parallel;
 use crate::backups::walk::{PartitionChain, Target};
 use crate::bucket::RemoteError;
 use crate::bucket_manager::requests::Listing;
 use crate::bucket_manager::{ManagerError, ManagerParts};
+use crate::parallel::in_parallel;
 
 /// A restore may take this share of the free space. The rest is for indexes, an uneven placement and the first new records.
 const MAX_USED_PERCENT: u64 = 80;

@@ -5,6 +5,7 @@ use odradek_tiering::bucket_manager::Lineage;
 
 use super::*;
 use crate::backups::RestoreMode::{self, Ask, Automatic, Requested};
+use crate::probe::{Probe, probe};
 
 fn id(text: &str) -> ClusterId {
     ClusterId::new(text).unwrap()
@@ -88,7 +89,7 @@ async fn a_cluster_begins_only_with_the_current_backup_of_its_name_unless_that_i
 async fn neither_an_outage_nor_damage_counts_as_no_backup() {
     let mut test = new_cluster(named_source().0, Automatic, &[], RestoreChoice::default());
     test.source.store.set_refusal(Some((Operation::Get, "old/snapshots/".into())));
-    assert!(test.outcome().await.contains("check the store"));
+    assert!(test.outcome().await.contains("cannot tell"));
     test.source.store.set_refusal(None);
     assert_eq!(test.outcome().await, "restored old for r");
 
@@ -110,7 +111,7 @@ async fn a_backup_is_restored_only_once_its_cluster_has_stopped() {
     let (bucket, clock) = (test.source.bucket("old"), Arc::clone(&test.manager.parts.clock));
     let original = async move {
         loop {
-            crate::probe::probe(&bucket, BrokerId(3), clock.now_ms()).await.unwrap();
+            probe(&bucket, BrokerId(3), Probe { time_ms: clock.now_ms(), backup_of: None }).await.unwrap();
             tokio::time::sleep(Duration::from_secs(30)).await;
         }
     };
@@ -142,5 +143,26 @@ async fn a_topic_that_was_deleted_with_its_cluster_is_not_given_up_silently() {
         source.upload_snapshot("old", 3);
         let outcome = new_cluster(source, mode, &[], choice).outcome().await;
         assert!(outcome.contains(expected), "{outcome}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn missing_or_refused_snapshots_block_the_restore_until_their_cluster_is_ignored() {
+    for (is_refused, ignored, expected) in [
+        (false, &[][..], "its snapshots are missing"),
+        (false, &["second"], "restored old"),
+        (true, &[], "cannot tell"),
+        (true, &["second"], "restored old"),
+    ] {
+        let (mut source, _) = named_source();
+        if is_refused {
+            add_cluster(&mut source, "second", "other/name", None);
+            source.store.set_refusal(Some((Operation::Get, "second/snapshots/".into())));
+        } else {
+            let content = Probe { time_ms: 1, backup_of: Some(NAME.to_owned()) };
+            probe(&source.bucket("second"), BrokerId(0), content).await.unwrap();
+        }
+        let outcome = new_cluster(source, Automatic, ignored, RestoreChoice::default()).outcome().await;
+        assert!(outcome.contains(expected), "{is_refused} {ignored:?}: {outcome}");
     }
 }

@@ -6,7 +6,7 @@ use std::pin::Pin;
 use std::task::Poll;
 
 /// With 30 ms for each request, this allows about 1,000 requests a second, which is below the rate limits of cloud stores.
-pub(super) const MAX_PARALLEL: usize = 32;
+pub(crate) const MAX_PARALLEL: usize = 32;
 
 /// Runs `start(0)` to `start(count - 1)`, up to 32 at a time, and returns their results in that order. The first error
 /// cancels the others. The futures are polled in a fixed order, as the simulation requires.
