@@ -329,7 +329,7 @@ spec:
                   url:
                     description: |-
                       An existing bucket and an optional prefix: s3://BUCKET/PREFIX, gs://BUCKET/PREFIX or az://CONTAINER/PREFIX. It cannot
-                      change once the brokers have stored something there.
+                      change once the brokers have been able to write there.
                     maxLength: 255
                     pattern: >-
                       ^(s3|gs|az)://[A-Za-z0-9][-A-Za-z0-9_.]{0,221}(/[-A-Za-z0-9_=][-A-Za-z0-9_=.]*)*/?$
@@ -2661,8 +2661,8 @@ spec:
                     type: string
                   used:
                     description: >-
-                      Whether the brokers have stored records or snapshots there. Until then
-                      spec.bucket can be corrected or removed.
+                      Whether the brokers have been able to write there. Until then spec.bucket can
+                      be corrected or removed.
                     type: boolean
                 required:
                 - url

@@ -19,7 +19,7 @@ use serde::{Deserialize, Serialize};
 )]
 pub struct Bucket {
     /// An existing bucket and an optional prefix: s3://BUCKET/PREFIX, gs://BUCKET/PREFIX or az://CONTAINER/PREFIX. It cannot
-    /// change once the brokers have stored something there.
+    /// change once the brokers have been able to write there.
     #[schemars(
         length(max = 255),
         regex(pattern = r"^(s3|gs|az)://[A-Za-z0-9][-A-Za-z0-9_.]{0,221}(/[-A-Za-z0-9_=][-A-Za-z0-9_=.]*)*/?$")
@@ -116,6 +116,6 @@ pub struct BucketStatus {
     #[schemars(length(max = 255))]
     pub url: String,
 
-    /// Whether the brokers have stored records or snapshots there. Until then spec.bucket can be corrected or removed.
+    /// Whether the brokers have been able to write there. Until then spec.bucket can be corrected or removed.
     pub used: bool,
 }

@@ -365,7 +365,8 @@ async fn write_status(
         context.publish_event(&cluster.object_ref(&()), None, type_, &condition.reason, "Reconcile", note).await;
     }
     if restore::has_started_empty(cluster, &status) {
-        let note = "the bucket contains no backup of this namespace and name, so the cluster has started empty";
+        let note = "the cluster has started empty, since the bucket contains no backup of this namespace and name, except \
+                    for any in spec.backup.ignore";
         context
             .publish_event(&cluster.object_ref(&()), None, EventType::Normal, "StartedEmpty", "Reconcile", note)
             .await;

@@ -48,9 +48,12 @@ pub fn former_url<'a>(cluster: &'a Cluster, observed: &'a ObservedCluster) -> Op
     urls.find(|url| Some(url.trim_end_matches('/')) != wanted)
 }
 
-/// Whether the answering broker knows of nothing in the bucket.
+/// Whether the answering broker knows of nothing in the bucket, and cannot write to it. A bucket that works counts as used even if
+/// it has only probes, since the brokers could upload records to it until the last of them has restarted with another URL.
 pub fn is_unused(view: &ClusterView) -> bool {
-    view.tiered_storage.as_ref().is_none_or(|bucket| bucket.is_unused)
+    view.tiered_storage
+        .as_ref()
+        .is_none_or(|bucket| bucket.is_unused && (!bucket.probed || bucket.store_error.is_some()))
 }
 
 /// Gives the brokers the bucket of the spec, unless they may have stored something in another one. They could then not read their
@@ -64,7 +67,12 @@ pub(super) fn assign(
 ) -> Option<String> {
     let wanted = cluster.spec.bucket.as_ref().map(|spec| spec.url.clone());
     let is_new = brokers.iter().all(|broker| has_never_started(cluster, observed, broker.id));
-    let Some(url) = former_url(cluster, observed).filter(|_| !is_new && !observed.is_bucket_unused) else {
+    let was_used = cluster.status.as_ref().and_then(|status| status.bucket.as_ref()).is_some_and(|bucket| bucket.used);
+    // During a pause, the brokers would keep the former URL for an unlimited time, and it could begin to work.
+    let is_paused =
+        cluster.spec.paused == Some(true) || cluster.spec.rollout.is_some_and(|rollout| rollout.paused == Some(true));
+    let may_change = is_new || (observed.is_bucket_unused && !was_used && !is_paused);
+    let Some(url) = former_url(cluster, observed).filter(|_| !may_change) else {
         for broker in brokers {
             broker.bucket = wanted.as_ref().map(|url| url.trim_end_matches('/').to_owned());
         }
@@ -72,8 +80,8 @@ pub(super) fn assign(
     };
     let message = format!(
         "spec.bucket.url: the brokers may have stored records in {url}; set the field to that URL; a URL can change only while \
-         running brokers confirm that they have stored nothing, or if you copy all objects to the new one, and remove the \
-         annotation {} from each claim before you create the Cluster again",
+         running brokers confirm that it has never worked and nothing is paused, or if you copy all objects to \
+         the new one, and remove the annotation {} from each claim before you create the Cluster again",
         names::BUCKET_ANNOTATION
     );
     errors.push(ValidationError { reason: "BucketChanged", message });

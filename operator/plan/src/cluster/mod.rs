@@ -55,7 +55,7 @@ use k8s_openapi::jiff::tz::TimeZone;
 /// for volumes and Leases, which have no owner.
 #[derive(Clone, Debug, Default)]
 pub struct ObservedCluster {
-    /// Whether the brokers have just confirmed that they have stored nothing in their bucket. They are asked only if the spec
+    /// Whether the brokers have just confirmed that their bucket has never worked. They are asked only if the spec
     /// names another one.
     pub is_bucket_unused: bool,
     /// PersistentVolumeClaims, found by name. A previous Cluster with this name may have left them.

@@ -196,7 +196,7 @@ pub(super) fn condition(
     }
     let (wanted, carried_out) = (request(cluster), done.and_then(|done| done.request.as_ref()));
     if wanted.is_some_and(|wanted| Some(&wanted) != carried_out) {
-        let message = "spec.restoreFrom has no effect, since this Cluster already has data; remove the field; to get that backup, \
+        let message = "spec.restoreFrom has no effect, since this Cluster has already started; remove the field; to get that backup, \
                        create a new Cluster with restoreFrom in another namespace or with another name";
         return Some(new_condition(CONDITION, false, IGNORED, message));
     }
@@ -238,6 +238,13 @@ fn describe_progress(cluster: &Cluster, view: &ClusterView, restore: &RestoreVie
              to restore that backup, {}",
             how_to_begin_again(cluster)
         );
+        return new_condition(CONDITION, false, BLOCKED, message);
+    }
+    let has_source = cluster.spec.backup.is_some() || cluster.spec.restore_from.is_some();
+    if cluster.spec.bucket.is_none() || (!has_source && restore.stage == "Copying") {
+        let message = "the brokers have begun to look for a backup, and cannot start without the answer; put spec.bucket and \
+                       spec.backup back, with a URL that works; or delete this Cluster and its claims, which no client has \
+                       written to, and create it again";
         return new_condition(CONDITION, false, BLOCKED, message);
     }
     if let Some(problem) = &restore.problem {

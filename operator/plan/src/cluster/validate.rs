@@ -65,6 +65,11 @@ pub fn validate(cluster: &Cluster, observed: &ObservedCluster, operator: &Operat
         may_create = false;
     }
     errors.extend(operator.omitted.refuse_peers(spec).map(|message| invalid("NoNetworkPolicy", message)));
+    if spec.backup.as_ref().is_some_and(|backup| backup.ignore.contains(&set.cluster_id)) {
+        let message = "spec.backup.ignore: contains the id of this Cluster, whose backup would not be restored after a loss; \
+                       remove that entry";
+        errors.push(invalid("OwnBackupIgnored", message));
+    }
     let restore = restore::resolve(cluster, observed);
     let pod_additions = Additions::resolve(cluster, observed, &mut errors);
     may_create &= set.zones.keys().all(|id| pod_additions.of(*id).is_some());

@@ -282,3 +282,30 @@ fn a_cluster_is_backed_up_only_with_a_recent_recovery_point() {
     assert_eq!(next(&mut cluster, &report(true, 60_999, 1), "BackedUp"), "");
     assert_eq!(cluster.status.unwrap().backup, None);
 }
+
+#[test]
+fn a_spec_that_would_lose_the_backup_or_its_search_stalls() {
+    let mut cluster = with_bucket("backup: {}");
+    next(&mut cluster, &answered(Some(stage("Copying"))), "Stalled");
+    cluster.spec.backup = None;
+    assert!(next(&mut cluster, &answered(Some(stage("Copying"))), "Stalled").starts_with("True/RestoreBlocked"));
+
+    let own_id = validated(&cluster, &ObservedCluster::default()).cluster_id;
+    let ignoring = with_bucket(&format!("backup: {{ignore: ['{own_id}']}}"));
+    assert_eq!(validated(&ignoring, &ObservedCluster::default()).errors[0].reason, "OwnBackupIgnored");
+}
+
+#[test]
+fn a_bucket_counts_as_used_once_a_broker_can_write_to_it() {
+    let mut cluster = with_bucket("");
+    for (state, is_used) in [
+        ("{isUnused: true}", false),
+        ("{isUnused: true, probed: true, storeError: denied}", false),
+        ("{isUnused: true, probed: true}", true),
+        ("{isUnused: true, probed: true, storeError: denied}", true),
+    ] {
+        let view = ClusterView { tiered_storage: yaml(state), ..ClusterView::default() };
+        next(&mut cluster, &ReconcileReport { view: Some(Ok(view)), ..ReconcileReport::default() }, "Ready");
+        assert_eq!(json!(cluster.status)["bucket"]["used"], is_used, "{state}");
+    }
+}
