@@ -356,8 +356,10 @@ impl World {
                     }
                 }
             }
+            // A probe contains its time, and each one replaces the last.
             ProcessObservation::Store(StoreEvent::PutSent(full_key, content))
-                if self.tiered.adoption.stored.get(full_key).is_some_and(|stored| stored != content) =>
+                if parse_full_key(full_key) != ParsedKey::Probe
+                    && self.tiered.adoption.stored.get(full_key).is_some_and(|stored| stored != content) =>
             {
                 let reason = format!("the restored cluster overwrites {}", describe_key(full_key));
                 self.sim.violate(ViolationKind::InvalidObject, reason);
