@@ -32,13 +32,15 @@ tests:
     status: Degraded
   inputPath: testdata/cluster_refused.yaml
 - healthStatus:
-    message: 0 of 3 brokers are ready and run the current spec; broker 0 is Starting
+    message: >-
+      2 of 3 brokers are ready, and 0 of them run the current spec; broker 0 is
+      Starting
     status: Progressing
   inputPath: testdata/cluster_rolling.yaml
 - healthStatus:
     message: >-
-      0 of 3 brokers are ready and run the current spec; broker 0 is Running;
-      spec.rollout.paused is true
+      3 of 3 brokers are ready, and 0 of them run the current spec; broker 0 is
+      Running; spec.rollout.paused is true
     status: Suspended
   inputPath: testdata/cluster_rollout_paused.yaml
 - healthStatus:
@@ -54,7 +56,7 @@ tests:
     status: Healthy
   inputPath: testdata/topic_ready.yaml
 - healthStatus:
-    message: "spec.config[\"retention.days\"]: unknown topic setting \"retention.days\"; known: cleanup.policy, compression.gzip.level, compression.lz4.level, compression.type, compression.zstd.level, confluent.key.schema.validation, confluent.key.subject.name.strategy, confluent.value.schema.validation, confluent.value.subject.name.strategy, delete.retention.ms, errors.deadletterqueue.group.enable, file.delete.delay.ms, flush.messages, flush.ms, follower.replication.throttled.replicas, index.interval.bytes, leader.replication.throttled.replicas, local.retention.bytes, local.retention.ms, max.compaction.lag.ms, max.message.bytes, message.timestamp.after.max.ms, message.timestamp.before.max.ms, message.timestamp.type, min.cleanable.dirty.ratio, min.compaction.lag.ms, min.insync.replicas, preallocate, remote.copy.lag.bytes, remote.copy.lag.ms, remote.log.copy.disable, remote.log.delete.on.disable, remote.storage.enable, retention.bytes, retention.ms, segment.bytes, segment.index.bytes, segment.jitter.ms, segment.ms, unclean.leader.election.enable"
+    message: "spec.config[\"retention.days\"]: unknown topic setting \"retention.days\"; known: cleanup.policy, compression.gzip.level, compression.lz4.level, compression.type, compression.zstd.level, confluent.key.schema.validation, confluent.key.subject.name.strategy, confluent.value.schema.validation, confluent.value.subject.name.strategy, delete.retention.ms, errors.deadletterqueue.group.enable, file.delete.delay.ms, flush.messages, flush.ms, follower.replication.throttled.replicas, index.interval.bytes, internal.segment.bytes, leader.replication.throttled.replicas, local.retention.bytes, local.retention.ms, max.compaction.lag.ms, max.decompressed.message.bytes, max.message.bytes, message.timestamp.after.max.ms, message.timestamp.before.max.ms, message.timestamp.type, min.cleanable.dirty.ratio, min.compaction.lag.ms, min.insync.replicas, placement.leader.rack, placement.pinned, preallocate, remote.copy.lag.bytes, remote.copy.lag.ms, remote.log.copy.disable, remote.log.delete.on.disable, remote.storage.enable, retention.bytes, retention.ms, segment.bytes, segment.index.bytes, segment.jitter.ms, segment.ms, unclean.leader.election.enable; correct or remove each setting that is named here"
     status: Degraded
   inputPath: testdata/topic_refused.yaml
 - healthStatus:
@@ -66,6 +68,8 @@ tests:
     status: Degraded
   inputPath: testdata/user_refused.yaml
 - healthStatus:
-    message: Cluster events does not exist in namespace creation; create it
+    message: >-
+      Cluster events does not exist in namespace creation; create it, or correct
+      spec.clusterRef
     status: Progressing
   inputPath: testdata/user_without_cluster.yaml

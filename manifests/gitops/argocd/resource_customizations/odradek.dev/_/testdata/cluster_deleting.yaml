@@ -3,16 +3,16 @@
 apiVersion: odradek.dev/v1alpha1
 kind: Cluster
 metadata:
-  creationTimestamp: "2026-12-26T02:39:40Z"
+  creationTimestamp: "2027-01-05T14:36:05Z"
   deletionGracePeriodSeconds: 0
-  deletionTimestamp: "2026-12-26T02:40:04Z"
+  deletionTimestamp: "2027-01-05T14:36:19Z"
   finalizers:
   - odradek.dev/deletion-policy
   generation: 3
   name: events
   namespace: deletion
-  resourceVersion: "1294"
-  uid: eb51d092-e6af-434e-979e-61071d3cfc9d
+  resourceVersion: "1227"
+  uid: 18382ea9-be52-4a7e-9b91-eaf3f2c6ecf4
 spec:
   deletionPolicy: Delete
   listeners:
@@ -33,50 +33,52 @@ spec:
       size: 1Gi
   version: "0.1.0"
 status:
+  authorization:
+    enforcedBy: NoBroker
   brokers:
   - id: 0
     partitions: 0
     pod: events-0-0
     ready: true
-    revision: events-0-7b7846cc74
+    revision: events-0-55469cdcf8
     state: Running
     volume: data-events-0
   - id: 1
     partitions: 0
     pod: events-1-0
     ready: true
-    revision: events-1-57d9477b9d
+    revision: events-1-6656d5b947
     state: Running
     volume: data-events-1
   - id: 2
     partitions: 0
     pod: events-2-0
     ready: true
-    revision: events-2-54bc55d574
+    revision: events-2-f478c6565
     state: Running
     volume: data-events-2
   brokersReady: 3/3
-  clusterId: 61HQkuavQ06XnmEHHTz8nQ
+  clusterId: GDguqb5SSn6bkerz8sbs9A
   conditions:
-  - lastTransitionTime: "2026-12-26T02:40:05Z"
+  - lastTransitionTime: "2027-01-05T14:36:20Z"
     message: waiting until 3 StatefulSet(s) and their pods are deleted, such as events-0
     observedGeneration: 3
     reason: Deleting
     status: "False"
     type: Ready
-  - lastTransitionTime: "2026-12-26T02:40:05Z"
+  - lastTransitionTime: "2027-01-05T14:36:20Z"
     message: the Cluster is being deleted
     observedGeneration: 3
     reason: Deleting
     status: "False"
     type: Available
-  - lastTransitionTime: "2026-12-26T02:40:05Z"
+  - lastTransitionTime: "2027-01-05T14:36:20Z"
     message: waiting until 3 StatefulSet(s) and their pods are deleted, such as events-0
     observedGeneration: 3
     reason: StoppingBrokers
     status: "True"
     type: Reconciling
-  - lastTransitionTime: "2026-12-26T02:39:46Z"
+  - lastTransitionTime: "2027-01-05T14:36:07Z"
     message: ""
     observedGeneration: 3
     reason: Progressing
@@ -93,9 +95,13 @@ status:
       port: 9092
     bootstrapServers: events-bootstrap.deletion.svc:9092
     name: clients
+    securityHash: aff9739fa612bd35
   observedGeneration: 3
   readyReplicas: 3
   rebalance:
+    automatic:
+      message: broker 0 does not measure its load; upgrade it
+      reason: Waiting
     brokers:
     - 0
     - 1

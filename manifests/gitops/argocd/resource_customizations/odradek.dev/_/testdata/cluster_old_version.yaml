@@ -3,12 +3,12 @@
 apiVersion: odradek.dev/v1alpha1
 kind: Cluster
 metadata:
-  creationTimestamp: "2026-12-26T02:40:00Z"
+  creationTimestamp: "2027-01-05T14:36:19Z"
   generation: 1
   name: events
   namespace: old-version
-  resourceVersion: "1603"
-  uid: bbde2bb2-97e6-499d-bf16-08965f298c41
+  resourceVersion: "1528"
+  uid: b5faf087-ffe4-4b18-b637-15cce7a91edf
 spec:
   listeners:
   - authentication:
@@ -28,92 +28,94 @@ spec:
       size: 1Gi
   version: "0.1.0"
 status:
+  authorization:
+    enforcedBy: NoBroker
   brokers:
   - id: 0
     partitions: 0
     pod: events-0-0
     ready: true
-    revision: events-0-7b4747fdf5
+    revision: events-0-767dd5f9b4
     state: Running
     volume: data-events-0
   - id: 1
     partitions: 0
     pod: events-1-0
     ready: true
-    revision: events-1-74d7959ddd
+    revision: events-1-599f7f77dc
     state: Running
     volume: data-events-1
   - id: 2
     partitions: 0
     pod: events-2-0
     ready: true
-    revision: events-2-5947749d79
+    revision: events-2-7d45bb7b6
     state: Running
     volume: data-events-2
   brokersReady: 3/3
-  clusterId: u94rspfmSZ2_FgiWXymMQQ
+  clusterId: tfrwh__kSxi2NxXM56ke3w
   conditions:
-  - lastTransitionTime: "2026-12-26T02:40:08Z"
+  - lastTransitionTime: "2027-01-05T14:36:21Z"
     message: the brokers are reachable through the bootstrap Service
     observedGeneration: 1
     reason: Reconciled
     status: "True"
     type: Ready
-  - lastTransitionTime: "2026-12-26T02:40:08Z"
+  - lastTransitionTime: "2027-01-05T14:36:21Z"
     message: all partitions have a leader and enough in-sync replicas
     observedGeneration: 1
     reason: PartitionsOnline
     status: "True"
     type: Available
-  - lastTransitionTime: "2026-12-26T02:40:08Z"
+  - lastTransitionTime: "2027-01-05T14:36:21Z"
     message: ""
     observedGeneration: 1
     reason: Reconciled
     status: "False"
     type: Reconciling
-  - lastTransitionTime: "2026-12-26T02:40:06Z"
+  - lastTransitionTime: "2027-01-05T14:36:21Z"
     message: ""
     observedGeneration: 1
     reason: Reconciled
     status: "False"
     type: Stalled
-  - lastTransitionTime: "2026-12-26T02:40:08Z"
+  - lastTransitionTime: "2027-01-05T14:36:21Z"
     message: 3 of 3 brokers are ready
     observedGeneration: 1
     reason: Ready
     status: "True"
     type: BrokersReady
-  - lastTransitionTime: "2026-12-26T02:40:07Z"
+  - lastTransitionTime: "2027-01-05T14:36:21Z"
     message: all PersistentVolumeClaims are bound
     observedGeneration: 1
     reason: Bound
     status: "True"
     type: StorageReady
-  - lastTransitionTime: "2026-12-26T02:40:06Z"
+  - lastTransitionTime: "2027-01-05T14:36:21Z"
     message: all objects match the spec
     observedGeneration: 1
     reason: Applied
     status: "True"
     type: ConfigurationApplied
-  - lastTransitionTime: "2026-12-26T02:40:06Z"
-    message: the first certificate to expire is that of brokers, at 2027-12-26T02:40:01Z
+  - lastTransitionTime: "2027-01-05T14:36:21Z"
+    message: the first certificate to expire is that of brokers, at 2028-01-05T14:36:20Z
     observedGeneration: 1
     reason: Valid
     status: "True"
     type: CertificatesValid
-  - lastTransitionTime: "2026-12-26T02:40:08Z"
+  - lastTransitionTime: "2027-01-05T14:36:21Z"
     message: 3 of 3 brokers are ready and run the current spec
     observedGeneration: 1
     reason: Complete
     status: "True"
     type: RolloutComplete
-  - lastTransitionTime: "2026-12-26T02:40:08Z"
-    message: no replica has to move
+  - lastTransitionTime: "2027-01-05T14:36:21Z"
+    message: broker 0 does not measure its load; upgrade it
     observedGeneration: 1
-    reason: Complete
-    status: "True"
+    reason: Waiting
+    status: Unknown
     type: Balanced
-  - lastTransitionTime: "2026-12-26T02:40:14Z"
+  - lastTransitionTime: "2027-01-05T14:36:23Z"
     message: this operator also supports 0.2.0; to update the brokers, set spec.version to it
     observedGeneration: 1
     reason: NewerVersion
@@ -130,9 +132,13 @@ status:
       port: 9092
     bootstrapServers: events-bootstrap.old-version.svc:9092
     name: clients
+    securityHash: aff9739fa612bd35
   observedGeneration: 1
   readyReplicas: 3
   rebalance:
+    automatic:
+      message: broker 0 does not measure its load; upgrade it
+      reason: Waiting
     brokers:
     - 0
     - 1

@@ -3,12 +3,12 @@
 apiVersion: odradek.dev/v1alpha1
 kind: Cluster
 metadata:
-  creationTimestamp: "2026-12-26T02:40:06Z"
+  creationTimestamp: "2027-01-05T14:36:23Z"
   generation: 2
   name: events
   namespace: pause
-  resourceVersion: "1805"
-  uid: 0cd3f58c-add7-4866-805c-9fdd3e6e2f64
+  resourceVersion: "1682"
+  uid: fa8a63fd-cbf7-42a9-93c2-7690e9a167f7
 spec:
   config:
     num.partitions: 6
@@ -31,86 +31,88 @@ spec:
       size: 1Gi
   version: "0.1.0"
 status:
+  authorization:
+    enforcedBy: NoBroker
   brokers:
   - id: 0
     partitions: 0
     pod: events-0-0
     ready: true
-    revision: events-0-5d44f6689d
+    revision: events-0-fb778fbf7
     state: Running
     volume: data-events-0
   - id: 1
     partitions: 0
     pod: events-1-0
     ready: true
-    revision: events-1-7bd4f7c74c
+    revision: events-1-6bff57459
     state: Running
     volume: data-events-1
   - id: 2
     partitions: 0
     pod: events-2-0
     ready: true
-    revision: events-2-65cb68dd66
+    revision: events-2-86b6c7d645
     state: Running
     volume: data-events-2
   brokersReady: 3/3
-  clusterId: DNP1jK3XSGaAXJ_dPm4vZA
+  clusterId: _opj_cv3QqmTwnaQ6aFn9w
   conditions:
-  - lastTransitionTime: "2026-12-26T02:40:20Z"
+  - lastTransitionTime: "2027-01-05T14:36:25Z"
     message: the brokers are reachable through the bootstrap Service
     observedGeneration: 2
     reason: Reconciled
     status: "True"
     type: Ready
-  - lastTransitionTime: "2026-12-26T02:40:18Z"
+  - lastTransitionTime: "2027-01-05T14:36:25Z"
     message: all partitions have a leader and enough in-sync replicas
     observedGeneration: 2
     reason: PartitionsOnline
     status: "True"
     type: Available
-  - lastTransitionTime: "2026-12-26T02:40:20Z"
+  - lastTransitionTime: "2027-01-05T14:36:25Z"
     message: ""
     observedGeneration: 2
     reason: Reconciled
     status: "False"
     type: Reconciling
-  - lastTransitionTime: "2026-12-26T02:40:16Z"
+  - lastTransitionTime: "2027-01-05T14:36:24Z"
     message: ""
     observedGeneration: 2
     reason: Reconciled
     status: "False"
     type: Stalled
-  - lastTransitionTime: "2026-12-26T02:40:20Z"
+  - lastTransitionTime: "2027-01-05T14:36:25Z"
     message: 3 of 3 brokers are ready
     observedGeneration: 2
     reason: Ready
     status: "True"
     type: BrokersReady
-  - lastTransitionTime: "2026-12-26T02:40:18Z"
+  - lastTransitionTime: "2027-01-05T14:36:25Z"
     message: all PersistentVolumeClaims are bound
     observedGeneration: 2
     reason: Bound
     status: "True"
     type: StorageReady
-  - lastTransitionTime: "2026-12-26T02:40:23Z"
+  - lastTransitionTime: "2027-01-05T14:36:27Z"
     message: spec.paused is true
     observedGeneration: 2
     reason: Paused
     status: Unknown
     type: ConfigurationApplied
-  - lastTransitionTime: "2026-12-26T02:40:16Z"
-    message: the first certificate to expire is that of brokers, at 2027-12-26T02:40:07Z
+  - lastTransitionTime: "2027-01-05T14:36:24Z"
+    message: the first certificate to expire is that of brokers, at 2028-01-05T14:36:24Z
     observedGeneration: 2
     reason: Valid
     status: "True"
     type: CertificatesValid
-  - lastTransitionTime: "2026-12-26T02:40:23Z"
-    message: 0 of 3 brokers are ready and run the current spec
+  - lastTransitionTime: "2027-01-05T14:36:27Z"
+    message: 3 of 3 brokers are ready, and 0 of them run the current spec
     observedGeneration: 2
     reason: Paused
     status: "False"
     type: RolloutComplete
-  - lastTransitionTime: "2026-12-26T02:40:23Z"
+  - lastTransitionTime: "2027-01-05T14:36:27Z"
     message: >-
       spec.paused is true; the brokers have generation 1 of the spec, and only
       certificates are renewed
@@ -129,9 +131,13 @@ status:
       port: 9092
     bootstrapServers: events-bootstrap.pause.svc:9092
     name: clients
+    securityHash: aff9739fa612bd35
   observedGeneration: 2
   readyReplicas: 3
   rebalance:
+    automatic:
+      message: broker 0 does not measure its load; upgrade it
+      reason: Waiting
     brokers:
     - 0
     - 1

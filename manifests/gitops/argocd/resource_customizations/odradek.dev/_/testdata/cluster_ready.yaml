@@ -3,12 +3,12 @@
 apiVersion: odradek.dev/v1alpha1
 kind: Cluster
 metadata:
-  creationTimestamp: "2026-12-26T02:39:47Z"
+  creationTimestamp: "2027-01-05T14:36:08Z"
   generation: 1
   name: events
   namespace: creation
-  resourceVersion: "1015"
-  uid: 20319e7a-90d5-4e7a-a3de-a2c870765b80
+  resourceVersion: "900"
+  uid: a22df358-9fb3-4559-b384-a3fb22b11796
 spec:
   listeners:
   - authentication:
@@ -28,90 +28,92 @@ spec:
       size: 1Gi
   version: "0.1.0"
 status:
+  authorization:
+    enforcedBy: NoBroker
   brokers:
   - id: 0
     partitions: 0
     pod: events-0-0
     ready: true
-    revision: events-0-9dfd7d885
+    revision: events-0-747bfcfc44
     state: Running
     volume: data-events-0
   - id: 1
     partitions: 0
     pod: events-1-0
     ready: true
-    revision: events-1-b9945d879
+    revision: events-1-564b9fff86
     state: Running
     volume: data-events-1
   - id: 2
     partitions: 0
     pod: events-2-0
     ready: true
-    revision: events-2-54b78969c8
+    revision: events-2-764c5c5847
     state: Running
     volume: data-events-2
   brokersReady: 3/3
-  clusterId: IDGeepDVTnqj3qLIcHZbgA
+  clusterId: oi3zWJ-zRVmzhKP7IrEXlg
   conditions:
-  - lastTransitionTime: "2026-12-26T02:39:57Z"
+  - lastTransitionTime: "2027-01-05T14:36:12Z"
     message: the brokers are reachable through the bootstrap Service
     observedGeneration: 1
     reason: Reconciled
     status: "True"
     type: Ready
-  - lastTransitionTime: "2026-12-26T02:39:57Z"
+  - lastTransitionTime: "2027-01-05T14:36:12Z"
     message: all partitions have a leader and enough in-sync replicas
     observedGeneration: 1
     reason: PartitionsOnline
     status: "True"
     type: Available
-  - lastTransitionTime: "2026-12-26T02:39:57Z"
+  - lastTransitionTime: "2027-01-05T14:36:12Z"
     message: ""
     observedGeneration: 1
     reason: Reconciled
     status: "False"
     type: Reconciling
-  - lastTransitionTime: "2026-12-26T02:39:52Z"
+  - lastTransitionTime: "2027-01-05T14:36:09Z"
     message: ""
     observedGeneration: 1
     reason: Reconciled
     status: "False"
     type: Stalled
-  - lastTransitionTime: "2026-12-26T02:39:57Z"
+  - lastTransitionTime: "2027-01-05T14:36:12Z"
     message: 3 of 3 brokers are ready
     observedGeneration: 1
     reason: Ready
     status: "True"
     type: BrokersReady
-  - lastTransitionTime: "2026-12-26T02:39:54Z"
+  - lastTransitionTime: "2027-01-05T14:36:10Z"
     message: all PersistentVolumeClaims are bound
     observedGeneration: 1
     reason: Bound
     status: "True"
     type: StorageReady
-  - lastTransitionTime: "2026-12-26T02:39:54Z"
+  - lastTransitionTime: "2027-01-05T14:36:09Z"
     message: all objects match the spec
     observedGeneration: 1
     reason: Applied
     status: "True"
     type: ConfigurationApplied
-  - lastTransitionTime: "2026-12-26T02:39:52Z"
-    message: the first certificate to expire is that of brokers, at 2027-12-26T02:39:49Z
+  - lastTransitionTime: "2027-01-05T14:36:09Z"
+    message: the first certificate to expire is that of brokers, at 2028-01-05T14:36:09Z
     observedGeneration: 1
     reason: Valid
     status: "True"
     type: CertificatesValid
-  - lastTransitionTime: "2026-12-26T02:39:57Z"
+  - lastTransitionTime: "2027-01-05T14:36:12Z"
     message: 3 of 3 brokers are ready and run the current spec
     observedGeneration: 1
     reason: Complete
     status: "True"
     type: RolloutComplete
-  - lastTransitionTime: "2026-12-26T02:39:57Z"
-    message: no replica has to move
+  - lastTransitionTime: "2027-01-05T14:36:12Z"
+    message: broker 0 does not measure its load; upgrade it
     observedGeneration: 1
-    reason: Complete
-    status: "True"
+    reason: Waiting
+    status: Unknown
     type: Balanced
   featureLevel: 0
   listeners:
@@ -124,9 +126,13 @@ status:
       port: 9092
     bootstrapServers: events-bootstrap.creation.svc:9092
     name: clients
+    securityHash: aff9739fa612bd35
   observedGeneration: 1
   readyReplicas: 3
   rebalance:
+    automatic:
+      message: broker 0 does not measure its load; upgrade it
+      reason: Waiting
     brokers:
     - 0
     - 1

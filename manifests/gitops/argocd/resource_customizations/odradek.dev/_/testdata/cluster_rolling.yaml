@@ -3,12 +3,12 @@
 apiVersion: odradek.dev/v1alpha1
 kind: Cluster
 metadata:
-  creationTimestamp: "2026-12-26T02:39:40Z"
+  creationTimestamp: "2027-01-05T14:36:05Z"
   generation: 2
   name: events
   namespace: change
-  resourceVersion: "1023"
-  uid: cb2b4527-b0ed-4daf-a397-369c14062900
+  resourceVersion: "939"
+  uid: a8822079-5ee3-414d-8f94-3efb36d33b8f
 spec:
   config:
     num.partitions: 6
@@ -30,90 +30,100 @@ spec:
       size: 1Gi
   version: "0.1.0"
 status:
+  authorization:
+    enforcedBy: NoBroker
   brokers:
   - id: 0
     partitions: 0
     pod: events-0-0
     ready: false
-    revision: events-0-79585b9b49
+    revision: events-0-56889b565c
     state: Starting
     volume: data-events-0
   - id: 1
     partitions: 0
     pod: events-1-0
     ready: true
-    revision: events-1-79cb989846
+    revision: events-1-6d5696d97b
     state: Running
     volume: data-events-1
   - id: 2
     partitions: 0
     pod: events-2-0
     ready: true
-    revision: events-2-7898cddcdf
+    revision: events-2-6cdb574bc
     state: Running
     volume: data-events-2
   brokersReady: 2/3
-  clusterId: yytFJ7DtTa-jlzacFAYpAA
+  clusterId: qIIgeV7jQU2PlD77NtM7jw
   conditions:
-  - lastTransitionTime: "2026-12-26T02:39:54Z"
-    message: 0 of 3 brokers are ready and run the current spec; broker 0 is Starting
+  - lastTransitionTime: "2027-01-05T14:36:12Z"
+    message: >-
+      2 of 3 brokers are ready, and 0 of them run the current spec; broker 0 is
+      Starting
     observedGeneration: 2
     reason: Rolling
     status: "False"
     type: Ready
-  - lastTransitionTime: "2026-12-26T02:39:48Z"
+  - lastTransitionTime: "2027-01-05T14:36:08Z"
     message: all partitions have a leader and enough in-sync replicas
     observedGeneration: 2
     reason: PartitionsOnline
     status: "True"
     type: Available
-  - lastTransitionTime: "2026-12-26T02:39:54Z"
-    message: 0 of 3 brokers are ready and run the current spec; broker 0 is Starting
+  - lastTransitionTime: "2027-01-05T14:36:12Z"
+    message: >-
+      2 of 3 brokers are ready, and 0 of them run the current spec; broker 0 is
+      Starting
     observedGeneration: 2
     reason: Rolling
     status: "True"
     type: Reconciling
-  - lastTransitionTime: "2026-12-26T02:39:46Z"
+  - lastTransitionTime: "2027-01-05T14:36:07Z"
     message: ""
     observedGeneration: 2
     reason: Progressing
     status: "False"
     type: Stalled
-  - lastTransitionTime: "2026-12-26T02:39:57Z"
+  - lastTransitionTime: "2027-01-05T14:36:13Z"
     message: "2 of 3 brokers are ready: broker 0 is Starting"
     observedGeneration: 2
     reason: BrokersNotReady
     status: "False"
     type: BrokersReady
-  - lastTransitionTime: "2026-12-26T02:39:48Z"
+  - lastTransitionTime: "2027-01-05T14:36:08Z"
     message: all PersistentVolumeClaims are bound
     observedGeneration: 2
     reason: Bound
     status: "True"
     type: StorageReady
-  - lastTransitionTime: "2026-12-26T02:39:54Z"
+  - lastTransitionTime: "2027-01-05T14:36:12Z"
     message: "spec.config: changes of num.partitions need a restart of each broker; see RolloutComplete"
     observedGeneration: 2
     reason: RestartRequired
     status: "False"
     type: ConfigurationApplied
-  - lastTransitionTime: "2026-12-26T02:39:46Z"
-    message: the first certificate to expire is that of brokers, at 2027-12-26T02:39:40Z
+  - lastTransitionTime: "2027-01-05T14:36:07Z"
+    message: the first certificate to expire is that of brokers, at 2028-01-05T14:36:05Z
     observedGeneration: 2
     reason: Valid
     status: "True"
     type: CertificatesValid
-  - lastTransitionTime: "2026-12-26T02:39:54Z"
-    message: 0 of 3 brokers are ready and run the current spec; broker 0 is Starting
+  - lastTransitionTime: "2027-01-05T14:36:12Z"
+    message: >-
+      2 of 3 brokers are ready, and 0 of them run the current spec; broker 0 is
+      Starting
     observedGeneration: 2
     reason: Rolling
     status: "False"
     type: RolloutComplete
-  - lastTransitionTime: "2026-12-26T02:39:48Z"
-    message: no replica has to move
+  - lastTransitionTime: "2027-01-05T14:36:08Z"
+    message: >-
+      automatic balancing is waiting for all brokers to be ready and to run the
+      current spec
     observedGeneration: 2
-    reason: Complete
-    status: "True"
+    reason: Waiting
+    status: Unknown
     type: Balanced
   featureLevel: 0
   listeners:
@@ -126,9 +136,15 @@ status:
       port: 9092
     bootstrapServers: events-bootstrap.change.svc:9092
     name: clients
+    securityHash: aff9739fa612bd35
   observedGeneration: 2
   readyReplicas: 2
   rebalance:
+    automatic:
+      message: >-
+        automatic balancing is waiting for all brokers to be ready and to run the
+        current spec
+      reason: Waiting
     brokers:
     - 0
     - 1

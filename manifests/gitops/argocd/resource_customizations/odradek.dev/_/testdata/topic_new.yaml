@@ -3,12 +3,12 @@
 apiVersion: odradek.dev/v1alpha1
 kind: Topic
 metadata:
-  creationTimestamp: "2026-12-26T02:39:41Z"
+  creationTimestamp: "2027-01-05T14:36:05Z"
   generation: 1
   name: orders
   namespace: creation
-  resourceVersion: "345"
-  uid: e477f342-6eae-4496-b9b1-61470607f0e1
+  resourceVersion: "228"
+  uid: d68b1d44-903a-40a8-9cad-4b925b14c50b
 spec:
   clusterRef:
     name: events

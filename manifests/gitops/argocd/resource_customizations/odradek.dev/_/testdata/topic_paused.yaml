@@ -3,37 +3,37 @@
 apiVersion: odradek.dev/v1alpha1
 kind: Topic
 metadata:
-  creationTimestamp: "2026-12-26T02:40:06Z"
+  creationTimestamp: "2027-01-05T14:36:23Z"
   generation: 2
   name: orders
   namespace: pause
-  resourceVersion: "1868"
-  uid: 30cd754e-d1d7-4cd2-a3fb-447e5c02a4b7
+  resourceVersion: "1696"
+  uid: b189dc36-0731-4970-aac3-64d9d34275ec
 spec:
   clusterRef:
     name: events
   partitions: 6
 status:
   conditions:
-  - lastTransitionTime: "2026-12-26T02:40:19Z"
+  - lastTransitionTime: "2027-01-05T14:36:25Z"
     message: the topic matches the spec
     observedGeneration: 2
     reason: Reconciled
     status: "True"
     type: Ready
-  - lastTransitionTime: "2026-12-26T02:40:19Z"
+  - lastTransitionTime: "2027-01-05T14:36:25Z"
     message: ""
     observedGeneration: 2
     reason: Paused
     status: "False"
     type: Reconciling
-  - lastTransitionTime: "2026-12-26T02:40:06Z"
+  - lastTransitionTime: "2027-01-05T14:36:23Z"
     message: ""
     observedGeneration: 2
     reason: Paused
     status: "False"
     type: Stalled
-  - lastTransitionTime: "2026-12-26T02:40:25Z"
+  - lastTransitionTime: "2027-01-05T14:36:27Z"
     message: Cluster events is paused
     observedGeneration: 2
     reason: SpecPaused

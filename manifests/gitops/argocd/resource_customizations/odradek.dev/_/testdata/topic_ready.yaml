@@ -3,31 +3,31 @@
 apiVersion: odradek.dev/v1alpha1
 kind: Topic
 metadata:
-  creationTimestamp: "2026-12-26T02:39:41Z"
+  creationTimestamp: "2027-01-05T14:36:05Z"
   generation: 1
   name: orders
   namespace: creation
-  resourceVersion: "1019"
-  uid: e477f342-6eae-4496-b9b1-61470607f0e1
+  resourceVersion: "907"
+  uid: d68b1d44-903a-40a8-9cad-4b925b14c50b
 spec:
   clusterRef:
     name: events
   partitions: 3
 status:
   conditions:
-  - lastTransitionTime: "2026-12-26T02:39:57Z"
+  - lastTransitionTime: "2027-01-05T14:36:12Z"
     message: the topic matches the spec
     observedGeneration: 1
     reason: Reconciled
     status: "True"
     type: Ready
-  - lastTransitionTime: "2026-12-26T02:39:57Z"
+  - lastTransitionTime: "2027-01-05T14:36:12Z"
     message: ""
     observedGeneration: 1
     reason: Reconciled
     status: "False"
     type: Reconciling
-  - lastTransitionTime: "2026-12-26T02:39:44Z"
+  - lastTransitionTime: "2027-01-05T14:36:06Z"
     message: ""
     observedGeneration: 1
     reason: Reconciled

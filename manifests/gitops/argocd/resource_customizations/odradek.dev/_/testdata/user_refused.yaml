@@ -3,33 +3,33 @@
 apiVersion: odradek.dev/v1alpha1
 kind: User
 metadata:
-  creationTimestamp: "2026-12-26T02:40:18Z"
+  creationTimestamp: "2027-01-05T14:36:32Z"
   generation: 2
   name: shop
   namespace: refusal
-  resourceVersion: "2118"
-  uid: 39bd2518-8822-483c-81bc-d213cf2a96bb
+  resourceVersion: "1974"
+  uid: ece978fd-0cb8-433f-a50c-d95d15b15efd
 spec:
   authentication:
     type: tls
   clusterRef:
     name: events
 status:
-  certificateExpiresAt: "2027-12-26T02:40:18Z"
+  certificateExpiresAt: "2028-01-05T14:36:32Z"
   conditions:
-  - lastTransitionTime: "2026-12-26T02:40:35Z"
+  - lastTransitionTime: "2027-01-05T14:36:35Z"
     message: "the Cluster has no listener with authentication by certificates (type: tls); add one to its spec.listeners"
     observedGeneration: 2
     reason: NoListener
     status: "False"
     type: Ready
-  - lastTransitionTime: "2026-12-26T02:40:31Z"
+  - lastTransitionTime: "2027-01-05T14:36:34Z"
     message: waiting for the user to fix the problem
     observedGeneration: 2
     reason: Stalled
     status: "False"
     type: Reconciling
-  - lastTransitionTime: "2026-12-26T02:40:35Z"
+  - lastTransitionTime: "2027-01-05T14:36:35Z"
     message: "the Cluster has no listener with authentication by certificates (type: tls); add one to its spec.listeners"
     observedGeneration: 2
     reason: NoListener

@@ -3,12 +3,12 @@
 apiVersion: odradek.dev/v1alpha1
 kind: User
 metadata:
-  creationTimestamp: "2026-12-26T02:39:42Z"
+  creationTimestamp: "2027-01-05T14:36:05Z"
   generation: 1
   name: shop
   namespace: creation
-  resourceVersion: "535"
-  uid: 33064ac1-ed03-470c-bc3b-996694f09a27
+  resourceVersion: "525"
+  uid: 3c3a8e2d-b44d-4002-a8ef-693e679294a8
 spec:
   authentication:
     type: scram-sha-512
@@ -16,19 +16,23 @@ spec:
     name: events
 status:
   conditions:
-  - lastTransitionTime: "2026-12-26T02:39:44Z"
-    message: Cluster events does not exist in namespace creation; create it
+  - lastTransitionTime: "2027-01-05T14:36:06Z"
+    message: >-
+      Cluster events does not exist in namespace creation; create it, or correct
+      spec.clusterRef
     observedGeneration: 1
     reason: ClusterNotFound
     status: "False"
     type: Ready
-  - lastTransitionTime: "2026-12-26T02:39:44Z"
-    message: Cluster events does not exist in namespace creation; create it
+  - lastTransitionTime: "2027-01-05T14:36:06Z"
+    message: >-
+      Cluster events does not exist in namespace creation; create it, or correct
+      spec.clusterRef
     observedGeneration: 1
     reason: ClusterNotFound
     status: "True"
     type: Reconciling
-  - lastTransitionTime: "2026-12-26T02:39:44Z"
+  - lastTransitionTime: "2027-01-05T14:36:06Z"
     message: ""
     observedGeneration: 1
     reason: Progressing
