@@ -78,7 +78,7 @@ impl Backups {
         })
     }
 
-    /// Lists the first of these clusters for a person who has to choose, each with the time of its newest snapshot.
+    /// Describes the first of these clusters, each with the time of its newest snapshot, so that the user can choose one.
     pub(crate) async fn describe_clusters(&self, clusters: &[ClusterId]) -> Result<String, BackupError> {
         let mut parts = Vec::new();
         for cluster in clusters.iter().take(MAX_NAMED_CLUSTERS) {

@@ -13,7 +13,7 @@ use crate::managed::outcome::{CREATED, KafkaChange};
 use crate::managed::settings;
 use crate::pause::Observation;
 
-/// Kafka's message for a tiered topic while a broker has no bucket. The error code is that of any invalid setting.
+/// Kafka's message for a tiered topic while a broker has no bucket. Every invalid setting has the same error code.
 const NO_BUCKET: &str = "Tiered Storage functionality is disabled";
 
 /// Creates the topic, or brings the existing one in line with the spec. `changes` gets what has changed, also if a
