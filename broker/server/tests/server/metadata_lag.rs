@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use odradek_harness::wait_until_async;
 use odradek_metadata::BrokerState;
 use odradek_metadata::records::PartitionRecord;
 use odradek_model::{BrokerId, BrokerIncarnation, DirectoryId};
@@ -70,6 +71,7 @@ async fn a_deposed_leader_stores_nothing_even_before_its_successor_loads_the_que
     };
     assert_eq!(write(1).await, 0);
     cluster.reassign(&[1]);
+    wait_until_async("the leader has handed over", || cluster.shared.partition().leader == Some(BrokerId(1))).await;
     assert_eq!(write(2).await, ErrorCode::FencedLeaderEpoch.code());
     cluster.stop().await;
 }
