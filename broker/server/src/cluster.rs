@@ -4,14 +4,14 @@
 //! This part needs the connections to the other brokers and the metadata that this broker has applied. It also asks the
 //! replica manager whether the logs of a new topic exist yet.
 //!
-//! - `handover` notices that a request failed because this broker has stopped being the controller.
+//! - `controller_change` notices that a request failed because this broker has stopped being the controller.
 //! - `leader_changes` waits for the hand-overs of partitions that an election or a reassignment has requested.
 //! - `lost_leaders` delays responses that name leaders until those leaders can serve requests.
 //! - `metadata_lag` waits until all brokers have applied a change, and lets this broker catch up with the voters.
 //! - `reconnections` makes clients reconnect after a broker has become silent.
 //! - `view` describes the state of the cluster, and `partition_health` counts the partitions that lack a leader or replicas.
 //! - `stop_check` asks the controller whether a broker may stop.
-pub(crate) mod handover;
+pub(crate) mod controller_change;
 mod leader_changes;
 mod lost_leaders;
 mod metadata_lag;
@@ -117,7 +117,7 @@ impl Cluster {
         client: Option<Flow>,
         command: C,
     ) -> Result<C::Reply, ControllerError> {
-        let committed = self.controller.execute_for(client, command).await.inspect_err(handover::note)?;
+        let committed = self.controller.execute_for(client, command).await.inspect_err(controller_change::note)?;
         self.metadata.wait_until_applied(committed.end).await;
         Ok(committed.reply)
     }

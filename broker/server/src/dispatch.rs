@@ -135,7 +135,11 @@ impl Dispatcher {
             None => outcome,
         };
         let started = self.respond(outcome, reply, connection, request.is_on_request_thread);
-        if may_forward { forwarding::forward_after_handover(self, started, request, connection) } else { started }
+        if may_forward {
+            forwarding::forward_after_controller_change(self, started, request, connection)
+        } else {
+            started
+        }
     }
 
     /// Encodes the response when the handler has it. `is_on_request_thread`: the calling thread may do expensive work.

@@ -20,7 +20,7 @@ use super::tiered_storage::Store;
 /// How long a restart waits until the broker is ready. Recovery after a kill takes seconds, and a controller may
 /// have to be elected first. After the timeout the broker continues to start.
 pub(super) const RESTART_TIMEOUT: Duration = Duration::from_mins(1);
-/// How long a controlled shutdown may take before the broker is killed. The broker waits up to 20 s for the handover, 15 s
+/// How long a controlled shutdown may take before the broker is killed. The broker waits up to 20 s for the hand-over, 15 s
 /// for requests in flight and 10 s for its metadata node, and then flushes its logs.
 const SHUTDOWN_TIMEOUT: Duration = RESTART_TIMEOUT;
 
@@ -471,7 +471,7 @@ impl ManagedBroker {
             let _ = if self.is_only_broker() {
                 instance.process.spawn(broker.shutdown()).await
             } else {
-                instance.process.spawn(broker.shutdown_without_handover()).await
+                instance.process.spawn(broker.shutdown_without_hand_over()).await
             };
             instance.process.shutdown().await;
         } else {

@@ -14,7 +14,7 @@ impl RunningBroker {
 
     /// Like [`shutdown`](Self::shutdown), but without moving leaderships and the controller. Used when all brokers
     /// stop at once, since the last one has no broker to move them to.
-    pub async fn shutdown_without_handover(self) {
+    pub async fn shutdown_without_hand_over(self) {
         self.stop(false).await;
     }
 
@@ -25,7 +25,7 @@ impl RunningBroker {
         tracing::info!("broker stopped");
     }
 
-    /// Ends like a killed process, as far as possible within a process: without handover, flush or clean-shutdown
+    /// Ends like a killed process, as far as possible within a process: without a hand-over, flush or clean-shutdown
     /// marker. For tests.
     pub async fn kill(self) {
         self.process.stopping.cancel();

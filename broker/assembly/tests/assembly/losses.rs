@@ -323,7 +323,7 @@ async fn elect_after_lost_ends(history: History, cuts: &[(usize, usize)]) {
     }
     if history == History::Stopped {
         for broker in cluster.brokers.iter_mut().filter_map(Option::take) {
-            broker.shutdown_without_handover().await;
+            broker.shutdown_without_hand_over().await;
         }
     }
     cluster.kill_all().await;
@@ -417,7 +417,7 @@ async fn start_with_ten_fsynced_records(replicas: &[usize], settings: &[(&str, &
         assert_eq!(write(&cluster, 0, "t", &[1; 1000]).await, offset);
     }
     for broker in cluster.brokers.iter_mut().filter_map(Option::take) {
-        broker.shutdown_without_handover().await;
+        broker.shutdown_without_hand_over().await;
     }
     cluster.start_all().await;
     cluster.partition(0, "t", 0, |partition| partition.isr_nodes.len() == replicas.len()).await;

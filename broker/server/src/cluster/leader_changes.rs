@@ -12,7 +12,7 @@ use odradek_net::Flow;
 use odradek_peers::controller::ControllerError;
 use tokio::time::{Instant, timeout_at};
 
-use super::{Cluster, handover};
+use super::{Cluster, controller_change};
 
 /// Twice the time in which a leader completes or cancels a hand-over, and well below the timeout of a forwarded request.
 const HAND_OVER_TIMEOUT: Duration = Duration::from_secs(8);
@@ -27,7 +27,8 @@ impl Cluster {
         if command.kind == ElectionKind::Unclean {
             return self.execute(Some(client), command).await;
         }
-        let committed = self.controller.execute_for(Some(client), command).await.inspect_err(handover::note)?;
+        let committed =
+            self.controller.execute_for(Some(client), command).await.inspect_err(controller_change::note)?;
         let mut outcomes = committed.reply;
         let requested = outcomes.iter().filter(|(_, outcome)| outcome.is_ok());
         let requested = requested.map(|((topic, index), _)| (topic.as_str(), *index)).collect();
@@ -52,8 +53,11 @@ impl Cluster {
         client: Flow,
         mut command: AlterReassignments,
     ) -> Result<Vec<Result<(), ReassignmentError>>, ControllerError> {
-        let committed =
-            self.controller.execute_for(Some(client.clone()), command.clone()).await.inspect_err(handover::note)?;
+        let committed = self
+            .controller
+            .execute_for(Some(client.clone()), command.clone())
+            .await
+            .inspect_err(controller_change::note)?;
         let mut outcomes = committed.reply;
         let is_deferred = |outcome: &Result<(), ReassignmentError>| *outcome == Err(ReassignmentError::HandingOver);
         let changed =

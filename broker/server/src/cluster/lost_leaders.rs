@@ -149,7 +149,8 @@ impl Cluster {
     where
         C: TypedCommand<Reply = Vec<(String, Result<T, E>)>>,
     {
-        let committed = self.controller.execute_for(client, command).await.inspect_err(super::handover::note)?;
+        let committed =
+            self.controller.execute_for(client, command).await.inspect_err(super::controller_change::note)?;
         let wait = Duration::from_millis(timeout_ms.max(0) as u64).min(MAX_CREATION_WAIT);
         let deadline = Instant::now() + wait;
         let local_deadline = deadline.max(Instant::now() + APPLY_TIMEOUT);

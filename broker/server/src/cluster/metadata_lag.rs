@@ -20,7 +20,7 @@ use odradek_wire::private::{ConfirmLeadershipRequest, ConfirmLeadershipResponse}
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep};
 
-use super::{Cluster, handover};
+use super::{Cluster, controller_change};
 use crate::planted::PlantedBug;
 
 /// How long a change waits for the brokers. A dead broker is fenced within 6 s, and a forwarded request times out after 15 s.
@@ -43,7 +43,7 @@ impl Cluster {
         client: Option<Flow>,
         command: C,
     ) -> Result<CommittedReply<C::Reply>, ControllerError> {
-        let committed = self.controller.execute_for(client, command).await.inspect_err(handover::note)?;
+        let committed = self.controller.execute_for(client, command).await.inspect_err(controller_change::note)?;
         self.await_all_brokers(committed.end).await.map_err(ControllerError::NotApplied)?;
         Ok(committed)
     }
@@ -55,7 +55,7 @@ impl Cluster {
         client: Option<Flow>,
         command: C,
     ) -> Result<C::Reply, ControllerError> {
-        let committed = self.controller.execute_for(client, command).await.inspect_err(handover::note)?;
+        let committed = self.controller.execute_for(client, command).await.inspect_err(controller_change::note)?;
         if let Err(broker) = self.await_all_brokers(committed.end).await {
             tracing::warn!(%broker, end = committed.end, "metadata not applied in time; responding anyway");
         }

@@ -7,14 +7,14 @@ use bytes::Bytes;
 use odradek_net::{CloseReason, ConnectionContext, EncodedResponse, RequestOutcome, StartedRequest};
 
 use super::{Dispatcher, ParsedRequest, refused_request};
-use crate::cluster::handover::unless_handed_over;
+use crate::cluster::controller_change::unless_controller_changes;
 
 /// Timeout of a forwarded request: half of the clients' `request.timeout.ms` (30 s), so that they get an error
 /// instead of trying another broker.
 const FORWARDING_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// Completes a request that this broker has started as the controller. If it steps down first, its successor answers.
-pub(super) fn forward_after_handover(
+pub(super) fn forward_after_controller_change(
     dispatcher: &Dispatcher,
     started: StartedRequest,
     inbound: ParsedRequest,
@@ -25,7 +25,9 @@ pub(super) fn forward_after_handover(
     }
     let (dispatcher, peer) = (dispatcher.clone(), peer.clone());
     StartedRequest::Pending(Box::pin(async move {
-        if let Some(outcome) = unless_handed_over(&dispatcher.broker().cluster.controller, started.outcome()).await {
+        if let Some(outcome) =
+            unless_controller_changes(&dispatcher.broker().cluster.controller, started.outcome()).await
+        {
             return outcome;
         }
         forward(&dispatcher, inbound, &peer).outcome().await

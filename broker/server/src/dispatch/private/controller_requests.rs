@@ -23,7 +23,7 @@ use super::super::api_table::{AnsweredBy, Api};
 use super::{PrivateRequest, reply};
 use crate::authorization::Access;
 use crate::broker::Broker;
-use crate::cluster::handover::unless_handed_over;
+use crate::cluster::controller_change::unless_controller_changes;
 
 /// Maximum length of a principal: a certificate's name, the longest kind in Kafka, has a few hundred characters.
 const MAX_PRINCIPAL_BYTES: usize = 4096;
@@ -131,7 +131,8 @@ fn envelope(
     let dispatcher = dispatcher.clone();
     let started = dispatcher.begin(inbound, &client);
     Ok(StartedRequest::Pending(Box::pin(async move {
-        let Some(finished) = unless_handed_over(&dispatcher.broker().cluster.controller, started.outcome()).await
+        let Some(finished) =
+            unless_controller_changes(&dispatcher.broker().cluster.controller, started.outcome()).await
         else {
             // The sender tries the next controller.
             let error = ControllerError::NotController { controller: None, epoch: status.epoch };

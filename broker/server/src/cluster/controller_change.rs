@@ -16,7 +16,7 @@ tokio::task_local! {
 }
 
 /// Runs the handler of a request. Returns `None` instead of its response if the next controller has to answer.
-pub(crate) async fn unless_handed_over<T>(
+pub(crate) async fn unless_controller_changes<T>(
     controller: &ControllerHandle,
     handler: impl Future<Output = T>,
 ) -> Option<T> {
@@ -31,7 +31,7 @@ pub(crate) async fn unless_handed_over<T>(
     stays.then_some(response)
 }
 
-/// Notes the error of a command. Outside of [`unless_handed_over`], this does nothing.
+/// Notes the error of a command. Outside of [`unless_controller_changes`], this does nothing.
 pub(super) fn note(error: &ControllerError) {
     if matches!(error, ControllerError::NotController { .. }) {
         _ = WAS_REJECTED.try_with(|was_rejected| was_rejected.set(true));
