@@ -211,7 +211,7 @@ async fn upload(manager: &BucketManager, term: Term, cuts: &mut Cuts) -> Result<
         progress.lagging = lagging;
         progress.lost_backups
     };
-    let (settings, lineage) = (Arc::clone(&parts.settings), own_lineage(parts, &image, term));
+    let (settings, lineage) = (Arc::clone(&parts.settings), own_lineage(parts, &image, term.is_backup_enabled));
     let (bytes, evidence, covered) = on_blocking_thread(move || {
         let with_defaults = |image: &Image| image.with_file_defaults(&settings);
         let cut = cut.map(|cut| Cut { image: Arc::new(with_defaults(&cut.image)), ..Cut::clone(&cut) });
@@ -243,8 +243,8 @@ async fn upload(manager: &BucketManager, term: Term, cuts: &mut Cuts) -> Result<
 }
 
 /// A cluster without a backup names no source, since its snapshots are no replacement for the backup of that source.
-fn own_lineage(parts: &ManagerParts, image: &Image, term: Term) -> Option<Lineage> {
-    let origin = image.cluster_restore().filter(|_| term.is_backup_enabled).map(|restore| &restore.origin);
+pub(super) fn own_lineage(parts: &ManagerParts, image: &Image, has_backup: bool) -> Option<Lineage> {
+    let origin = image.cluster_restore().filter(|_| has_backup).map(|restore| &restore.origin);
     let source = origin.and_then(|origin| Some((ClusterId::new(&origin.cluster_id).ok()?, origin.newest_snapshot)));
     Some(Lineage { name: parts.cluster_name.clone()?, source, is_plan: false })
 }

@@ -5,6 +5,7 @@ use odradek_tiering::bucket_manager::Lineage;
 
 use super::*;
 use crate::backups::RestoreMode::{self, Ask, Automatic, Requested};
+use crate::bucket_manager::snapshots::own_lineage;
 use crate::probe::{Probe, probe};
 
 fn id(text: &str) -> ClusterId {
@@ -165,4 +166,12 @@ async fn missing_or_refused_snapshots_block_the_restore_until_their_cluster_is_i
         let outcome = new_cluster(source, Automatic, ignored, RestoreChoice::default()).outcome().await;
         assert!(outcome.contains(expected), "{is_refused} {ignored:?}: {outcome}");
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_copy_replaces_the_backup_of_its_source_only_if_it_has_a_backup_itself() {
+    let mut test = new_cluster(named_source().0, Automatic, &[], RestoreChoice::default());
+    assert_eq!(test.outcome().await, "restored old for r");
+    let source = |has_backup| own_lineage(&test.manager.parts, &test.image, has_backup).unwrap().source;
+    assert_eq!([source(true), source(false)], [Some((id("old"), 2)), None]);
 }
