@@ -597,6 +597,7 @@ impl Partition {
             removal_offset: self.reader.removal_offset(),
             awaits_log_start: false,
             is_follower_settled: false,
+            awaits_records: false,
             last_batch: None,
             planted: self.planted,
         }

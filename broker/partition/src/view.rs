@@ -146,6 +146,7 @@ pub struct PartitionView {
     pub(crate) removal_offset: Offset,
     pub(crate) awaits_log_start: bool,
     pub(crate) is_follower_settled: bool,
+    pub(crate) awaits_records: bool,
     /// All that the follower lacks, if that is in memory.
     pub(crate) last_batch: Option<LastBatch>,
     pub(crate) planted: Planted,
@@ -231,6 +232,11 @@ impl PartitionView {
     /// request, or its return to the ISR, waits until it reports that offset.
     pub fn awaits_log_start(&self) -> bool {
         self.awaits_log_start
+    }
+
+    /// Whether the follower that this view is for has to get its records at once, however few they are: a hand-over waits for it.
+    pub fn awaits_records(&self) -> bool {
+        self.awaits_records
     }
 
     /// Whether the follower that this view is for is in sync and has both ends of the log, and no deletion waits.

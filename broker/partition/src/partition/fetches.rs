@@ -53,6 +53,7 @@ pub struct FetchedState {
     pub log_end: Offset,
     is_leader: bool,
     has_deletions: bool,
+    is_handing_over: bool,
     log_start: Offset,
     high_watermark: Offset,
     epochs: (LeaderEpoch, PartitionEpoch),
@@ -63,7 +64,8 @@ impl FetchedState {
     pub fn is_urgent_since(&self, before: &Self) -> bool {
         let has_new_deletion = self.has_deletions && (!before.has_deletions || self.log_start != before.log_start);
         let has_new_role = self.is_leader != before.is_leader || self.epochs.0 != before.epochs.0;
-        self.log_end != before.log_end || has_new_role || has_new_deletion
+        let has_new_hand_over = self.is_handing_over && !before.is_handing_over;
+        self.log_end != before.log_end || has_new_role || has_new_deletion || has_new_hand_over
     }
 }
 
@@ -74,6 +76,7 @@ impl Partition {
             log_end: self.log.log_end_offset(),
             is_leader: self.leader_state().is_some(),
             has_deletions: self.waits.has_deletions(),
+            is_handing_over: self.is_handing_over(),
             log_start: self.log_start_offset(),
             high_watermark: self.high_watermark,
             epochs: self.epochs,
@@ -194,6 +197,7 @@ impl Partition {
         Ok(FollowerFetchOutcome::Read(PartitionView {
             awaits_log_start: lacks_log_start && is_awaited,
             is_follower_settled: offset == end && !lacks_log_start && !is_awaited,
+            awaits_records: offset < end && self.is_handing_over(),
             last_batch: self.last_batch.as_deref().filter(|batch| batch.offsets == (offset..end)).cloned(),
             ..view
         }))

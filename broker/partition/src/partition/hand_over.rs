@@ -5,7 +5,7 @@
 //! During the pause, new batches stay in the queue. If the leader changes, they are refused like any unwritten batch. If the hand-over
 //! is cancelled, they are written in their order.
 
-use odradek_model::TopicPartition;
+use odradek_model::{Offset, TopicPartition};
 
 use super::{Partition, PartitionEffect, Role};
 use crate::leader::{HandOver, HandOverEnd, HandOverOutcome, HandOverRequest, HandOverStep, Leader, LogProgress};
@@ -41,6 +41,10 @@ impl Partition {
         if leader.hand_over.as_ref().is_none_or(|hand_over| hand_over.is_cancelled() && !is_repeated) {
             leader.hand_over = Some(Box::new(HandOver::new(self.log.log_end_offset(), self.now)));
             effects.push(PartitionEffect::HandOverBegan);
+            // A fetch that waits for `replica.fetch.min.bytes` would not get them during the pause.
+            let mut woken = Vec::new();
+            self.waits.take_appended(Offset::MAX, &mut woken);
+            effects.extend(woken.into_iter().map(PartitionEffect::WakeFetch));
         }
     }
 

@@ -284,6 +284,21 @@ async fn a_reassignment_moves_all_records() {
     cluster.stop().await;
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn a_hand_over_ends_the_wait_of_a_follower_for_more_bytes() {
+    let given = [
+        ("replica.fetch.min.bytes", "1000000"),
+        ("replica.fetch.wait.max.ms", "600000"),
+        ("replica.lag.time.max.ms", "1200000"),
+    ];
+    let cluster = Cluster::with(&[0, 1], &given, &[]);
+    assert_eq!(cluster.produce(0, "a", 1).await, 0);
+    cluster.reassign(&[1]);
+    wait_until_async("the leader has handed over", || cluster.shared.partition().leader == Some(BrokerId(1))).await;
+    assert_eq!(cluster.log_end(1), Some(1));
+    cluster.stop().await;
+}
+
 /// 400 KB at 100 KB per second: the quota of the first second and one response beyond it come at once, so the move
 /// takes two seconds. In-sync followers are not throttled.
 async fn check_throttled_reassignment(rate_setting: &str, of_topic: &[(&str, &str)]) {

@@ -45,7 +45,7 @@ pub(super) struct ReadResult {
     pub(super) awaits_load: bool,
     pub(super) bytes: usize,
     /// Whether a partition requires an immediate response: an error, a diverging epoch, a preferred read replica, or a
-    /// log start for which a follower is awaited.
+    /// log start or records for which a follower is awaited.
     must_respond: bool,
     /// Whether nothing was read, because the client leaves too many responses unread.
     pub(super) is_withheld: bool,
@@ -239,11 +239,11 @@ pub(super) fn try_read(
         total += bytes;
         has_remote |= is_remote && bytes > 0;
         throttled_bytes += if partition.is_throttled { bytes } else { 0 };
-        let awaits_log_start =
-            matches!(source, Ok(ReadSource::Local(view) | ReadSource::Throttled(view, _)) if view.awaits_log_start());
+        let is_awaited = matches!(source, Ok(ReadSource::Local(view) | ReadSource::Throttled(view, _))
+            if view.awaits_log_start() || (bytes > 0 && view.awaits_records()));
         has_more |= is_remote || (matches!(fetch.client, FetchClient::Consumer { .. }) && next_offset < *visible_end);
         must_respond |= data.error_code != 0
-            || awaits_log_start
+            || is_awaited
             || !matches!(source, Ok(ReadSource::Local(_) | ReadSource::Throttled(..)));
         revisits.extend(revisit(fetch, partition, source).map(|when| (partition.requested.slot, when)));
         partitions.push(data);
