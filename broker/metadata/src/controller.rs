@@ -95,7 +95,7 @@ pub use heartbeat::{Heartbeat, HeartbeatLoad, LeaderlessLog, ReplicaLog, Replica
 pub use log_reports::leaderless_logs;
 pub use may_stop::{AffectedPartition, AffectedPartitions, MayStop, StopReason, StopVerdict, may_stop};
 pub use min_isr::{default_min_isr, default_min_isr_for_replicas, effective_min_isr};
-use odradek_model::{Account, BrokerEpoch, ClusterId, Timestamp, TopicDefaults, TopicOverrides};
+use odradek_model::{Account, BrokerEpoch, BrokerId, ClusterId, Timestamp, TopicDefaults, TopicOverrides};
 use odradek_security::acl::Acl;
 pub use partition_health::PartitionHealth;
 use planted::Planted;
@@ -136,6 +136,9 @@ pub struct ControllerSettings {
     pub unclean_recovery_timeout_ms: i64,
     /// The brokers' loads. [`ActiveController`] fills them in for each command that creates partitions.
     pub loads: PlacementLoads,
+    /// The active brokers that have asked to stop, in the order of their requests. They are given no leaderships that another
+    /// broker can take. [`ActiveController`] fills them in.
+    pub stopping: Vec<BrokerId>,
     /// The planted bug, which only tests can switch on.
     pub planted: Planted,
 }
@@ -156,6 +159,7 @@ impl Default for ControllerSettings {
             configured: Arc::default(),
             unclean_recovery_timeout_ms: UNCLEAN_RECOVERY_TIMEOUT_MS,
             loads: PlacementLoads::default(),
+            stopping: Vec::new(),
             planted: Planted::default(),
         }
     }

@@ -232,6 +232,7 @@ impl ActiveController {
             }
             ControllerEvent::Heartbeat(correlation_id, heartbeat) => {
                 let outcome = self.sessions.heartbeat(&self.image, &heartbeat, now);
+                self.settings.stopping = self.sessions.stopping_brokers(&self.image);
                 let reply = outcome.map(|outcome| {
                     if let Some(change) = outcome.change {
                         self.change_state(change, now, wall_ms, &mut effects);

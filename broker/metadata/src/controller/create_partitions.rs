@@ -148,7 +148,7 @@ fn add_partitions(
         .enumerate()
         .map(|(at, replicas)| {
             let index = (present + at) as i32;
-            first_record(image, &id, index, replicas).ok_or_else(|| {
+            first_record(image, settings, &id, index, replicas).ok_or_else(|| {
                 let reason = format!("all brokers of partition {index} are fenced or shutting down");
                 match request.assignments {
                     Some(_) => CreatePartitionsError::InvalidAssignment(reason),
@@ -187,9 +187,16 @@ fn check_assignments(
 }
 
 /// The record that creates a partition; `None` if none of its replicas is active.
-pub(super) fn first_record(image: &Image, topic_id: &Bytes, index: i32, replicas: &[BrokerId]) -> Option<Record> {
+pub(super) fn first_record(
+    image: &Image,
+    settings: &ControllerSettings,
+    topic_id: &Bytes,
+    index: i32,
+    replicas: &[BrokerId],
+) -> Option<Record> {
     let isr = manual_assignment::first_isr(image, replicas);
-    let leader = *isr.first()?;
+    // A client that keeps creating topics would otherwise keep a stopping broker from ending its hand-overs.
+    let leader = *isr.iter().find(|id| !settings.stopping.contains(id)).or(isr.first())?;
     let ids = |brokers: &[BrokerId]| brokers.iter().map(|broker| broker.0).collect();
     let record = PartitionRecord {
         topic_id: topic_id.clone(),

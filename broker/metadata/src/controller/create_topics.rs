@@ -219,7 +219,7 @@ impl Request<'_> {
             records.push(TopicSettingRecord { topic_id: id.clone(), name, value }.into());
         }
         for (partition, replicas) in replicas.iter().enumerate() {
-            let record = first_record(self.image, &id, partition as i32, replicas).ok_or_else(|| {
+            let record = first_record(self.image, self.settings, &id, partition as i32, replicas).ok_or_else(|| {
                 // Automatic placement puts each leader on an unfenced broker, so this is a manual assignment.
                 let reason = format!("all brokers of partition {partition} are fenced or shutting down");
                 CreateTopicError::InvalidAssignment(reason)

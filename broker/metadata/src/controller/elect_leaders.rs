@@ -164,8 +164,9 @@ fn elect(
     let mut change = PartitionChange::new(settings, topic, key, partition);
     if kind == ElectionKind::Preferred && needs_hand_over(topic, key, partition) {
         change.prefer_first_replica();
-        let is_in_sync = partition.isr.contains(&partition.preferred_leader());
-        return if is_in_sync { Ok(change.build(|broker| is_active(image, broker))) } else { Err(unavailable) };
+        let preferred = partition.preferred_leader();
+        let may_lead = partition.isr.contains(&preferred) && !settings.stopping.contains(&preferred);
+        return if may_lead { Ok(change.build(|broker| is_active(image, broker))) } else { Err(unavailable) };
     }
     (change.election, change.awaits_reports) = (election, false);
     match change.build(|broker| is_active(image, broker) && !behind.contains(&broker)) {

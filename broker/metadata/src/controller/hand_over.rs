@@ -57,9 +57,13 @@ pub(super) fn is_due_before_stop(image: &Image, broker: BrokerId) -> bool {
 pub(super) fn before_stop(image: &Image, settings: &ControllerSettings, broker: BrokerId) -> Vec<Record> {
     let is_requested = |partition: &PartitionImage| partition.hand_over.as_ref().is_some_and(|known| known.is_required);
     let due = led_with_followers(image, broker).filter(|(.., partition)| !is_requested(partition));
+    // Brokers that stop together would otherwise pass partitions back and forth. So a partition goes to a broker that stays, or else
+    // to one that has asked later. If there is neither, it waits until the earlier ones have left its ISR.
+    let later = || settings.stopping.iter().copied().skip_while(|id| *id != broker).skip(1);
     let requests = due.filter_map(|(key, topic, partition)| {
         let mut change = PartitionChange::new(settings, topic, key, partition);
-        change.hand_over = Some(HandOver { successors: partition.replicas.clone(), is_required: true });
+        let staying = partition.replicas.iter().copied().filter(|id| !settings.stopping.contains(id));
+        change.hand_over = Some(HandOver { successors: staying.chain(later()).collect(), is_required: true });
         change.build(|broker| is_active(image, broker))
     });
     requests.take(MAX_ELECTIONS).collect()

@@ -126,8 +126,12 @@ impl<'a> PartitionChange<'a> {
         }
     }
 
-    /// Makes the preferred replica the leader if it is eligible: by a hand-over if the partition needs one, otherwise at once.
+    /// Makes the preferred replica the leader if it is eligible: by a hand-over if the partition needs one, otherwise at once. Does
+    /// nothing if that broker is stopping.
     pub(super) fn prefer_first_replica(&mut self) {
+        if self.settings.stopping.contains(&self.replicas[0]) {
+            return;
+        }
         if self.needs_hand_over {
             self.hand_over.get_or_insert_with(|| HandOver { successors: vec![self.replicas[0]], is_required: false });
         } else {

@@ -16,7 +16,7 @@
 //!   session timeout either.
 //! - It still sends heartbeats, but the metadata does not reach it ([`BrokerSessions::metadata_received`]).
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use odradek_model::{BrokerEpoch, BrokerId, Offset, ProbeOutcome};
 use thiserror::Error;
@@ -287,8 +287,7 @@ impl BrokerSessions {
             may_stop: next.may_stop,
         };
         let change = next.change.map(|(state, reason)| state_change(broker, state, false, reason));
-        let starts_hand_overs = is_handing_over && self.first_stopping_broker(image) == Some(id);
-        Ok(HeartbeatOutcome { change, starts_hand_overs, reply })
+        Ok(HeartbeatOutcome { change, starts_hand_overs: is_handing_over, reply })
     }
 
     /// Whether a stopping broker stays active for now, so that its followers can catch up before they take over.
@@ -300,11 +299,11 @@ impl BrokerSessions {
         self.by_broker.get(&broker.id).is_some_and(has_time) && hand_over::is_due_before_stop(image, broker.id)
     }
 
-    /// Stopping brokers hand over one after another, or they would pass partitions back and forth.
-    fn first_stopping_broker(&self, image: &Image) -> Option<BrokerId> {
+    /// The active brokers that have asked to stop while they led partitions, in the order of their requests.
+    pub fn stopping_brokers(&self, image: &Image) -> Vec<BrokerId> {
         let active = image.brokers().filter(|broker| broker.is_active());
         let stopping = active.filter_map(|broker| Some((self.by_broker.get(&broker.id)?.stopping_since?, broker.id)));
-        stopping.min().map(|(_, id)| id)
+        stopping.collect::<BTreeSet<_>>().into_iter().map(|(_, id)| id).collect()
     }
 
     /// Checks the order of a broker's `AlterPartition` requests: each must have a higher sequence than all before it.

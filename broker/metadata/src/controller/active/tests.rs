@@ -1,14 +1,14 @@
 // SPDX-License-Identifier: Apache-2.0
 //! The active controller: which records it appends, and when it replies.
 
-use odradek_model::TopicIdPartition;
+use odradek_model::{TopicId, TopicIdPartition};
 use uuid::Uuid;
 
 use super::super::scenarios::{Cluster, check, show, start_of};
 use super::super::{
-    AlterPartition, AlterReassignments, AlterSettings, ElectionKind, ProposedHandOver, ProposedPartition,
-    ProposedReplica, Reassignment, RegisterBroker, ResourceChanges, SESSION_TIMEOUT_MS, SettingOperation,
-    SettingsResource,
+    AlterPartition, AlterReassignments, AlterSettings, CreateTopics, ElectLeaders, ElectionKind, NewTopic,
+    ProposedHandOver, ProposedPartition, ProposedReplica, Reassignment, RegisterBroker, ResourceChanges,
+    SESSION_TIMEOUT_MS, SettingOperation, SettingsResource,
 };
 use super::*;
 use crate::BrokerSettingsScope;
@@ -221,22 +221,50 @@ fn maintenance_elects_preferred_leaders_and_adds_replicas_to_internal_topics() {
 }
 
 #[test]
-fn stopping_brokers_hand_over_one_after_another_and_for_a_limited_time() {
+fn stopping_brokers_hand_over_in_one_direction_and_for_a_limited_time() {
     let mut cluster = Cluster::of(3);
     cluster.topic("first", &[&[1, 2, 3]], &[]);
     cluster.topic("second", &[&[2, 1, 3]], &[]);
+    cluster.topic("third", &[&[2, 1]], &[]);
     let mut test = TestController::new(&cluster);
     for id in [1, 2, 1] {
         test.ask_to_stop(id);
     }
     assert_eq!(test.show("first"), "1,2,3 | 1 @ 0.1 | 1,2,3 |  | required to 2,3");
-    assert_eq!(test.show("second"), "2,1,3 | 2 @ 0.0 | 2,1,3 | ");
+    assert_eq!(test.show("second"), "2,1,3 | 2 @ 0.1 | 2,1,3 |  | required to 3");
+    assert_eq!(test.show("third"), "2,1 | 2 @ 0.0 | 2,1 | ", "it waits until the first broker has left the ISR");
     test.pass_seconds(14);
     test.ask_to_stop(1);
     assert!(test.active(1));
     test.pass_seconds(1);
     test.ask_to_stop(1);
     assert_eq!(test.show("first"), "1,2,3 | 2 @ 1.2 | 2,3 | ");
+}
+
+#[test]
+fn a_stopping_broker_gets_no_leadership_that_another_broker_can_take() {
+    let mut cluster = Cluster::of(3);
+    cluster.topic("led", &[&[1, 2]], &[]);
+    let mut test = TestController::new(&cluster);
+    test.ask_to_stop(1);
+    for (id, name, replicas) in [(71, "new", vec![1, 3]), (72, "alone", vec![1])] {
+        let topic = NewTopic {
+            name: name.to_owned(),
+            id: TopicId(Uuid::from_u128(id)),
+            partitions: -1,
+            replication_factor: -1,
+            assignments: vec![(0, replicas)],
+            settings: Vec::new(),
+        };
+        let command = CreateTopics { topics: vec![topic], validate_only: false, placement_seed: 0 };
+        test.handle(ControllerEvent::Command(1, ControllerCommand::CreateTopics(command)));
+    }
+    let election = ElectLeaders { kind: ElectionKind::Preferred, partitions: None };
+    for command in [ControllerCommand::ElectLeaders(election), ControllerCommand::BalanceLeaders] {
+        test.handle(ControllerEvent::Command(1, command));
+    }
+    assert_eq!(test.show("new"), "1,3 | 3 @ 0.0 | 1,3 | ");
+    assert_eq!(test.show("alone"), "1 | 1 @ 0.0 | 1 | ");
 }
 
 #[test]
