@@ -43,6 +43,12 @@ pub struct DesiredUser {
 /// Ends the message about invalid rules.
 pub const INVALID_ACL_NEXT_STEP: &str = "; correct or remove each rule that is named here";
 
+/// Maximum size of all ACLs of a tenant's User, which is enough for 128 rules with two operations and names of usual length. The
+/// brokers' metadata is shared by all tenants, and the largest User that the schema allows would take more than 1 MiB of it.
+const MAX_TENANT_ACL_BYTES: usize = 32 << 10;
+/// What an ACL counts besides its names.
+const ACL_OVERHEAD_BYTES: usize = 64;
+
 /// Validates all fields, so that the user sees all errors at once. `siblings` are the other Users with this name in
 /// this Cluster.
 ///
@@ -66,6 +72,7 @@ pub fn validate(
         errors.extend(check_acl_access(user, cluster).err());
         let denials = limits::denials(user, &acls, cluster);
         acls.extend(denials);
+        errors.extend(check_acl_size(user, &acls).err());
         for (key, highest) in highest_quotas(user, cluster) {
             let own = quotas.get(&key).copied().filter(|own| own.get() <= highest.get());
             quotas.insert(key, own.unwrap_or(highest));
@@ -232,6 +239,20 @@ fn check_acl_access(user: &User, cluster: &ReferencedCluster) -> Result<(), Vali
         used.push((kind, rule.resource.name.as_deref().unwrap_or_default()));
     }
     reference::check_access(cluster, &key, &namespace, &used).map(drop)
+}
+
+fn check_acl_size(user: &User, acls: &BTreeSet<Acl>) -> Result<(), ValidationError> {
+    let size = |acl: &Acl| ACL_OVERHEAD_BYTES + acl.name.len() + acl.principal.len() + acl.host.len();
+    let bytes: usize = acls.iter().map(size).sum();
+    if bytes <= MAX_TENANT_ACL_BYTES || user.namespace() == Some(cluster_key(user).namespace) {
+        return Ok(());
+    }
+    let message = format!(
+        "spec.authorization.acls: the rules result in {} ACLs with {bytes} bytes, and a User in another namespace than its Cluster \
+         may have at most {MAX_TENANT_ACL_BYTES} bytes; replace rules for single names by a rule with patternType: prefix",
+        acls.len()
+    );
+    Err(ValidationError { reason: "InvalidAcl", message })
 }
 
 /// The mechanism of the password; `None` if the user has none.

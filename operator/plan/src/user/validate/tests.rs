@@ -200,3 +200,16 @@ fn operations_that_could_exceed_a_limit_are_denied() {
         assert_eq!(denied(namespace, limits, "topic", "All"), [""; 0], "{limits}");
     }
 }
+
+#[test]
+fn the_acls_of_a_tenant_cannot_fill_the_metadata() {
+    let with_rules = |namespace, name_length: usize| {
+        let rule =
+            |index| format!("{{resource: {{type: topic, name: a-{index:0name_length$}}}, operations: [Read, Write]}}");
+        let rules: Vec<String> = (0..128).map(rule).collect();
+        let rest = format!("  authorization: {{type: simple, acls: [{}]}}", rules.join(", "));
+        reasons(&user(namespace, "a-shop", EARLY, &rest), &[])
+    };
+    assert_eq!([with_rules("team-a", 40), with_rules("kafka", 240)], [[""; 0]; 2]);
+    assert_eq!(with_rules("team-a", 240), ["InvalidAcl"]);
+}
