@@ -78,7 +78,7 @@ pub fn determine(cluster: &Cluster, observed: &ObservedCluster, own_id: &str) ->
     let mut set =
         BrokerSet { cluster_id: cluster_id.to_owned(), had_volume: had_volume.collect(), ..BrokerSet::default() };
     let wanted = usize::try_from(cluster.spec.replicas).unwrap_or_default();
-    if !is_running && !unidentified.is_empty() && volume::requested_reuse(cluster) == Reuse::Read {
+    if !is_running && !unidentified.is_empty() && volume::requested_reuse(cluster) != Reuse::None {
         set.unidentified = unidentified.first().copied();
         return set;
     }

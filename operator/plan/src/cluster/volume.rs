@@ -46,7 +46,7 @@ pub fn reuse(cluster: &Cluster, observed: &mut ObservedCluster) {
     let id = match requested_reuse(cluster) {
         Reuse::None => None,
         Reuse::Read => observed.volume_reader.as_ref().and_then(volume_reader::cluster_id),
-        Reuse::Given(id) => Some(id),
+        Reuse::Given(id) => Some(id).filter(|id| may_trust(id, observed)),
     };
     let Some(id) = id else { return };
     for claim in observed.volume_claims.values_mut() {
@@ -57,6 +57,17 @@ pub fn reuse(cluster: &Cluster, observed: &mut ObservedCluster) {
             annotations.remove(names::APPLIED_ANNOTATION);
         }
     }
+}
+
+/// Whether an id that the user has given may be recorded. A wrong one could not be corrected afterwards, so another claim or a volume
+/// has to confirm it, unless the Cluster already runs or the volume cannot be read.
+fn may_trust(id: &str, observed: &ObservedCluster) -> bool {
+    let mut known =
+        observed.volume_claims.values().filter_map(|claim| claim.annotations().get(names::CLUSTER_ID_ANNOTATION));
+    let reader = observed.volume_reader.as_ref().filter(|pod| volume_reader::has_ended(pod));
+    known.any(|known| known == id)
+        || !observed.stateful_sets.is_empty()
+        || reader.is_some_and(|pod| volume_reader::cluster_id(pod).is_none_or(|read| read == id))
 }
 
 /// The size that a claim requests.

@@ -5,6 +5,7 @@
 
 use k8s_openapi::api::core::v1::{ContainerStateTerminated, Pod};
 use kube_core::ResourceExt;
+use odradek_crds::names::REUSE_VOLUMES_ANNOTATION;
 use serde::Deserialize;
 
 use super::pod::truncated;
@@ -28,6 +29,13 @@ pub fn cluster_id(pod: &Pod) -> Option<String> {
 
 /// What the reuse of the volumes waits for. `claim` is the one that the pod reads.
 pub fn obstacle(claim: &str, pod: Option<&Pod>) -> PhaseFailure {
+    if let Some(id) = pod.and_then(cluster_id) {
+        let message = format!(
+            "volume {claim} belongs to another Kafka cluster than the one that you have named; to reuse it, annotate the \
+             Cluster with {REUSE_VOLUMES_ANNOTATION}={id}; otherwise choose another name for this Cluster"
+        );
+        return PhaseFailure { reason: "VolumesFound", message, stalled: true };
+    }
     match pod.and_then(|pod| Some((pod, ended(pod)?))) {
         None => PhaseFailure {
             reason: READING,
@@ -46,6 +54,11 @@ pub fn obstacle(claim: &str, pod: Option<&Pod>) -> PhaseFailure {
             stalled: true,
         },
     }
+}
+
+/// Whether the pod has read the id, or has failed.
+pub(super) fn has_ended(pod: &Pod) -> bool {
+    ended(pod).is_some()
 }
 
 fn ended(pod: &Pod) -> Option<&ContainerStateTerminated> {

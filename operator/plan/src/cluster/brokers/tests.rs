@@ -163,10 +163,19 @@ fn volumes_of_a_previous_cluster_are_reused_only_with_the_same_number() {
 fn volumes_without_a_cluster_id_are_reused_at_the_users_request() {
     let unidentified = PersistentVolumeClaim::default;
     let mut cluster = cluster(3, &Value::Null);
-    let refusal = |cluster: &Cluster, claims: [PersistentVolumeClaim; 3]| {
-        let mut observed = ObservedCluster { volume_claims: (0..).zip(claims).collect(), ..ObservedCluster::default() };
+    let reader = |exit_code: i32, id: &str| {
+        let ended = json!({"exitCode": exit_code, "message": json!({"clusterId": id}).to_string()});
+        let container = json!({"name": "", "image": "", "imageID": "", "ready": false, "restartCount": 0, "state": {"terminated": ended}});
+        Some(serde_json::from_value(json!({"status": {"containerStatuses": [container]}})).unwrap())
+    };
+    let after_reading = |cluster: &Cluster, claims: [PersistentVolumeClaim; 3], volume_reader| {
+        let volume_claims = (0..).zip(claims).collect();
+        let mut observed = ObservedCluster { volume_claims, volume_reader, ..ObservedCluster::default() };
         volume::reuse(cluster, &mut observed);
-        let set = determine(cluster, &observed, OWN);
+        determine(cluster, &observed, OWN)
+    };
+    let refusal = |cluster: &Cluster, claims: [PersistentVolumeClaim; 3]| {
+        let set = after_reading(cluster, claims, reader(0, "earlier"));
         assert_eq!(set.refusal.is_some(), ids(&set).is_empty(), "{set:?}");
         set.refusal.map(|refusal| refusal.message).ok_or(set.cluster_id)
     };
@@ -183,6 +192,13 @@ fn volumes_without_a_cluster_id_are_reused_at_the_users_request() {
     for claims in [[(); 3].map(|()| unidentified()), mixed()] {
         assert_eq!(refusal(&cluster, claims), Err("earlier".to_owned()));
     }
+    // A given id counts unless the volume contradicts it.
+    for (read, is_reused) in [(None, false), (reader(0, "other"), false), (reader(1, ""), true)] {
+        let set = after_reading(&cluster, [(); 3].map(|()| unidentified()), read);
+        assert_eq!((set.cluster_id == "earlier", set.unidentified.is_none()), (is_reused, is_reused));
+    }
+    let mismatch = crate::cluster::volume_reader::obstacle("data-c-0", reader(0, "other").as_ref());
+    assert!(mismatch.stalled && mismatch.message.contains("reuse-volumes=other;"), "{mismatch:?}");
     // The operator reads the id before there are brokers.
     let mut reading = cluster.clone();
     reading.metadata.annotations = Some([(names::REUSE_VOLUMES_ANNOTATION.to_owned(), "true".to_owned())].into());
