@@ -50,6 +50,8 @@ pub enum PlantedBug {
     LaterRestoreReportedAsDone,
     /// Brokers that have lost all their volumes start empty, although the bucket contains their backup.
     StartedEmptyOverBackup,
+    /// A user that was revoked after the last snapshot keeps the access that a restore brings back.
+    RevokedUserRestored,
     /// Brokers that have lost all their volumes are advised to adopt the bucket, which would delete their backup.
     AdoptionAdvisedOverBackup,
 }

@@ -10,7 +10,7 @@ use k8s_openapi::api::core::v1::Secret;
 use kube::api::{Api, DeleteParams, ObjectMeta, PostParams, Preconditions};
 use kube::runtime::events::EventType;
 use kube::{Resource, ResourceExt};
-use odradek_crds::names;
+use odradek_crds::{Cluster, names};
 use odradek_plan::OPERATOR;
 use odradek_plan::failure::PhaseFailure;
 use odradek_plan::kafka::ClusterKey;
@@ -56,6 +56,7 @@ async fn read_first(
 }
 
 fn take_over(users: &ClusterUsers, live: Secret) -> ObjectMeta {
+    users.revocations.lock().merge(known_users::revocations(&live));
     users.add_read(known_users::listed(&live));
     if let Some(found) = known_users::signing_key(&live) {
         users.signing_key.get_or_init(|| found);
@@ -92,6 +93,16 @@ pub(crate) async fn write(
     Ok(true)
 }
 
+/// Lets the next write remove the owner of a list that has to outlive its Cluster, because that has got a backup.
+pub(crate) async fn remove_owner(users: &ClusterUsers, cluster: &Cluster) {
+    if known_users::outlives(cluster)
+        && let Some(ObjectMeta { owner_references: Some(owners), .. }) = &mut *users.stored.lock().await
+        && owners.extract_if(.., |owner| Some(&owner.uid) == cluster.metadata.uid.as_ref()).count() > 0
+    {
+        users.is_dirty.store(true, Ordering::SeqCst);
+    }
+}
+
 /// The metadata for the next write; `None` if the Cluster is deleted.
 async fn read_again(
     users: &ClusterUsers,
@@ -114,10 +125,10 @@ async fn put(
     context: &Context,
 ) -> Result<ObjectMeta, CallError> {
     let was_dirty = users.is_dirty.swap(false, Ordering::SeqCst);
-    let (mut all, new) = (users.listed().unwrap_or_default(), users.waiting());
+    let ((mut all, revocations), new) = (users.for_secret(), users.waiting());
     all.extend(new.clone());
     let signing_key = users.signing_key.get().copied().unwrap_or_else(random::bytes);
-    let secret = known_users::secret(metadata, all, &signing_key);
+    let secret = known_users::secret(metadata, all, &revocations, &signing_key);
     let (name, api) = (secret.name_any(), secrets(key, context));
     let params = PostParams { field_manager: Some(OPERATOR.into()), ..PostParams::default() };
     let written = if secret.metadata.resource_version.is_some() {

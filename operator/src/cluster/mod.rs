@@ -140,13 +140,15 @@ pub async fn reconcile(cluster: Arc<Cluster>, context: Arc<Context>) -> Result<A
     let written = if report.has_write_conflict() {
         StatusWrite::Conflict
     } else {
-        write_status(cluster, status, precondition, &context).await?
+        write_status(cluster, status.clone(), precondition, &context).await?
     };
     if let Some(round) = round.filter(|_| written != StatusWrite::Conflict) {
         Box::pin(balancer.execute(round, &report.observed)).await;
     }
     if matches!(report.bootstrap, Some(Ok(()))) {
-        Box::pin(revoke_deleted(cluster, &context)).await;
+        // The new status may be the first one that reports a restore, which can bring revoked users back.
+        let current = Box::new(Cluster { status: Some(status), ..cluster.clone() });
+        Box::pin(revoke_deleted(&current, &context)).await;
     }
     if written == StatusWrite::Conflict {
         return Ok(Action::requeue(CONFLICT_RETRY));

@@ -8,6 +8,7 @@ use std::sync::{Arc, OnceLock};
 use kube::api::ObjectMeta;
 use odradek_plan::kafka::ClusterKey;
 use odradek_plan::managed::signature::SigningKey;
+use odradek_plan::user::revocations::{Revocation, Revocations};
 use parking_lot::Mutex;
 use tokio::sync::{Notify, OwnedMutexGuard};
 
@@ -25,6 +26,8 @@ pub struct KnownUsers {
 pub struct ClusterUsers {
     /// `None` until the list was read.
     listed: Mutex<Option<BTreeMap<String, String>>>,
+    /// The users that were removed from the list.
+    pub revocations: Mutex<Revocations>,
     /// New users. The next write adds all of them, since each write replaces the whole list.
     waiting: Mutex<BTreeMap<String, String>>,
     /// The metadata of the Secret as it was last read or written. The writer holds the lock.
@@ -88,9 +91,27 @@ impl ClusterUsers {
     }
 
     /// Removes a user. The Secret follows with the next write.
-    pub fn remove(&self, username: &str) {
-        self.listed.lock().as_mut().and_then(|listed| listed.remove(username));
+    pub fn remove(&self, revocation: Revocation) {
+        let mut listed = self.listed.lock();
+        listed.as_mut().and_then(|listed| listed.remove(&revocation.username));
+        self.revocations.lock().add(revocation);
         self.is_dirty.store(true, Ordering::SeqCst);
+    }
+
+    /// Forgets a revocation from before a restore, and lists its user again if the restore has brought that user back.
+    pub fn settle(&self, revocation: Revocation, is_back: bool) {
+        let mut listed = self.listed.lock();
+        self.revocations.lock().remove(&revocation);
+        if is_back {
+            listed.get_or_insert_default().entry(revocation.username).or_insert(revocation.namespace);
+        }
+        self.is_dirty.store(true, Ordering::SeqCst);
+    }
+
+    /// The list and the revocations at one moment, so that no user is missing in both.
+    pub fn for_secret(&self) -> (BTreeMap<String, String>, Revocations) {
+        let listed = self.listed.lock();
+        (listed.clone().unwrap_or_default(), self.revocations.lock().clone())
     }
 
     /// Adds a user to the next writes, until the result is dropped. The caller holds the lock of the name. `check` gets the listed

@@ -8,7 +8,7 @@ use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use anyhow::Context as _;
-use k8s_openapi::api::core::v1::Secret;
+use k8s_openapi::api::core::v1::{ObjectReference, Secret};
 use kube::api::{Api, ApiResource, DynamicObject};
 use kube::core::DeserializeGuard;
 use kube::runtime::events::EventType;
@@ -18,6 +18,7 @@ use odradek_plan::cluster::reference::{CLUSTER_NOT_AVAILABLE, ClusterState};
 use odradek_plan::kafka::ClusterKey;
 use odradek_plan::user::known_users::{self, has_access, is_admitted, is_needed};
 use odradek_plan::user::reconcile::{enforce_limits, remove_refused_acls, revoke};
+use odradek_plan::user::revocations::Revocation;
 use odradek_plan::user::secret;
 use odradek_plan::user::status::UserOutcome;
 use odradek_plan::user::validate::cluster_key;
@@ -194,15 +195,41 @@ pub async fn revoke_deleted(cluster: &Cluster, context: &Context) {
 
 async fn try_revoke_deleted(cluster: &Cluster, key: &ClusterKey, context: &Context) -> anyhow::Result<()> {
     let users = user_list::load(key, context).await?;
+    let found = Box::pin(list_restored_users(cluster, key, &users, context)).await;
+    user_list::remove_owner(&users, cluster).await;
     let mut revoked = Vec::new();
     let result = Box::pin(revoke_batch(cluster, key, &users, &mut revoked, context)).await;
     if !revoked.is_empty() {
         revoked.sort();
         let note = format!("revoked the access of deleted or excluded Users: {}", revoked.join(", "));
-        context.publish_event(&cluster.object_ref(&()), None, EventType::Normal, "Revoked", "Revoke", note).await;
+        // Without a related object, the event would count as a repetition, and name the users of an earlier one.
+        let name = Some(known_users::resource_name(&revoked[0]).to_owned());
+        let first = ObjectReference { kind: Some(User::kind(&()).into()), name, ..ObjectReference::default() };
+        context
+            .publish_event(&cluster.object_ref(&()), Some(first), EventType::Normal, "Revoked", "Revoke", note)
+            .await;
     }
     Box::pin(user_list::write(&users, || !users.is_dirty.load(Ordering::SeqCst), key, context)).await?;
-    result
+    result.and(found)
+}
+
+/// Lists the revoked users that a restore has brought back, at most [`BATCH`] of them in one pass.
+async fn list_restored_users(
+    cluster: &Cluster,
+    key: &ClusterKey,
+    users: &ClusterUsers,
+    context: &Context,
+) -> anyhow::Result<()> {
+    let undone = users.revocations.lock().maybe_undone(cluster);
+    let has_more = undone.len() > BATCH;
+    for revocation in undone.into_iter().take(BATCH) {
+        let is_back = context.kafka.user(key, &revocation.username).await?.exists();
+        users.settle(revocation, is_back && !context.planted.has(PlantedBug::RevokedUserRestored));
+    }
+    if has_more {
+        context.known_users.deletion.notify_one();
+    }
+    Ok(())
 }
 
 /// Revokes up to [`BATCH`] users of each namespace. `revoked` gets their names. The failure of one user does not
@@ -267,7 +294,10 @@ async fn revoke_batch(
             Ok(true) => {
                 let cause = if is_admitted(&username, &namespace, key, &state) { "deleted" } else { "excluded" };
                 info!(user = username, cluster = key.name, namespace = key.namespace, "revoked access of {cause} User");
-                users.remove(&username);
+                let cluster_id =
+                    cluster.status.as_ref().and_then(|status| status.cluster_id.clone()).unwrap_or_default();
+                let time = Context::now().0.as_second();
+                users.remove(Revocation { username: username.clone(), namespace, cluster_id, time });
                 revoked.push(username);
                 *count += 1;
             }

@@ -23,6 +23,7 @@ use odradek_crds::storage::StorageType;
 use odradek_crds::{Cluster, User, names};
 use serde_json::json;
 
+use super::revocations::Revocations;
 use super::status;
 use super::validate::{self, cluster_key};
 use crate::OPERATOR;
@@ -42,9 +43,17 @@ const TYPE: &str = "odradek.dev/known-users";
 /// The entry of the Secret with the key that signs the statuses of Topics and Groups. No User has a capital letter in its name.
 const SIGNING_KEY: &str = "SigningKey";
 
-/// The metadata of a new Secret. The Cluster owns the Secret only if the data ends with the Cluster's pods.
+/// The entry of the Secret with the [`Revocations`], as JSON.
+const REVOCATIONS: &str = "Revocations";
+
+/// Whether the users may outlive the Cluster, on its volumes or in its backup. Otherwise the Cluster owns the Secret.
+pub fn outlives(cluster: &Cluster) -> bool {
+    cluster.spec.storage.type_ != StorageType::Ephemeral || cluster.spec.backup.is_some()
+}
+
+/// The metadata of a new Secret.
 pub fn metadata(cluster: &Cluster) -> ObjectMeta {
-    let owner = cluster.owner_ref(&()).filter(|_| cluster.spec.storage.type_ == StorageType::Ephemeral);
+    let owner = cluster.owner_ref(&()).filter(|_| !outlives(cluster));
     ObjectMeta {
         name: Some(names::known_users(&cluster.name_any())),
         namespace: cluster.namespace(),
@@ -55,11 +64,18 @@ pub fn metadata(cluster: &Cluster) -> ObjectMeta {
 }
 
 /// The Secret that lists these users with their namespaces.
-pub fn secret(mut metadata: ObjectMeta, users: BTreeMap<String, String>, signing_key: &SigningKey) -> Secret {
+pub fn secret(
+    mut metadata: ObjectMeta,
+    users: BTreeMap<String, String>,
+    revocations: &Revocations,
+    signing_key: &SigningKey,
+) -> Secret {
     // One empty entry clears the managed fields. They would repeat each name, in each write and in each watch of metadata.
     metadata.managed_fields = Some(vec![ManagedFieldsEntry::default()]);
     let entries = users.into_iter().map(|(username, namespace)| (key(&username), ByteString(namespace.into_bytes())));
     let entries = entries.chain([(SIGNING_KEY.to_owned(), ByteString(signing_key.to_vec()))]);
+    let revocations = (!revocations.is_empty()).then(|| ByteString(json!(revocations).to_string().into_bytes()));
+    let entries = entries.chain(revocations.map(|json| (REVOCATIONS.to_owned(), json)));
     Secret { metadata, type_: Some(TYPE.into()), data: Some(entries.collect()), ..Secret::default() }
 }
 
@@ -82,9 +98,15 @@ fn key(username: &str) -> String {
 
 /// The listed users with their namespaces.
 pub fn listed(secret: &Secret) -> BTreeMap<String, String> {
-    let entries = secret.data.iter().flatten().filter(|(key, _)| key.as_str() != SIGNING_KEY);
+    let entries = secret.data.iter().flatten().filter(|(key, _)| ![SIGNING_KEY, REVOCATIONS].contains(&key.as_str()));
     let namespace = |value: &ByteString| String::from_utf8_lossy(&value.0).into_owned();
     entries.map(|(key, value)| (key.replace('_', "="), namespace(value))).collect()
+}
+
+/// The revocations that are stored beside the list; none if their entry was damaged by an edit.
+pub fn revocations(secret: &Secret) -> Revocations {
+    let json = secret.data.as_ref().and_then(|data| data.get(REVOCATIONS));
+    json.and_then(|json| serde_json::from_slice(&json.0).ok()).unwrap_or_default()
 }
 
 /// The key that is stored beside the list.
@@ -225,7 +247,10 @@ mod tests {
     #[test]
     fn the_secret_lists_users_by_its_keys() {
         let users = [("CN=shop", "shop"), ("a.b", "shop")].map(|(name, value)| (name.to_owned(), value.to_owned()));
-        let secret = secret(ObjectMeta::default(), users.clone().into(), &[7; 32]);
+        let revoked = json!([{"username": "fired", "namespace": "shop", "clusterId": "id", "time": 1}]);
+        let revoked: Revocations = serde_json::from_value(revoked).unwrap();
+        let secret = secret(ObjectMeta::default(), users.clone().into(), &revoked, &[7; 32]);
+        assert_eq!(revocations(&secret), revoked);
         assert_eq!(signing_key(&secret), Some([7; 32]));
         assert!(secret.data.as_ref().unwrap().contains_key("CN_shop"));
         assert_eq!(listed(&secret), users.into());

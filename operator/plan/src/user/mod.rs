@@ -14,6 +14,7 @@ pub mod limits;
 pub mod listener_choice;
 pub mod plan;
 pub mod reconcile;
+pub mod revocations;
 pub mod secret;
 pub mod status;
 pub mod validate;

@@ -3,7 +3,7 @@
 
 use odradek_operator::planted::PlantedBug;
 
-use super::actions::{Action, Attack, ClusterEdit, ConnectAction, Edit, ListenerEdit, Loss, Sequel};
+use super::actions::{Action, Attack, ClusterEdit, ConnectAction, Edit, ListenerEdit, Loss, SavedSecrets, Sequel};
 use super::extremes;
 use super::features::Feature;
 use super::generator::{History, generate};
@@ -51,7 +51,7 @@ fn loses_volume(actions: &[Action]) -> bool {
     matches!(actions, [.., Action::RestoreFromBucket(restore)] if restore.loss == Loss::Volume)
 }
 
-pub(super) const SEARCHES: [Search; 21] = [
+pub(super) const SEARCHES: [Search; 22] = [
     // After its next start, the operator no longer sees the tenant's resources.
     search(PlantedBug::ObjectsParsedTogether, "Outdated", |actions| {
         let [earlier @ .., Action::Create(slot, _) | Action::Edit(slot, Edit::Change(_) | Edit::Pause)] = actions
@@ -128,6 +128,11 @@ pub(super) const SEARCHES: [Search; 21] = [
     search(PlantedBug::SlowListFailsPoll, "the Connect with a slow worker", |actions| {
         matches!(actions, [.., Action::Attack(Attack::SlowWorker)])
     }),
+    search(
+        PlantedBug::RevokedUserRestored,
+        "the restore has brought back a revoked user",
+        |actions| matches!(actions, [.., Action::RestoreFromBucket(restore)] if restore.saved != SavedSecrets::Nothing),
+    ),
     search(PlantedBug::LaterRestoreReportedAsDone, "a restore that has not happened is reported", |actions| {
         let [.., Action::RestoreFromBucket(restore)] = actions else { return false };
         [Sequel::SecondRequest, Sequel::SecondDrill].contains(&restore.sequel)

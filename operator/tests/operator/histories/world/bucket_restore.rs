@@ -30,6 +30,8 @@ use crate::histories::snapshot::{is_working, subject};
 
 /// A topic without a resource, which gets one record before each loss.
 const RECORDS: &str = "manual-records";
+/// A User that is deleted between the last snapshot and the loss.
+const LEAVER: &str = "leaver";
 /// The Secret with separate credentials for the source of a restore.
 const READER_SECRET: &str = "bucket-reader";
 /// How long a client tries to get into a cluster whose restore is blocked.
@@ -87,8 +89,13 @@ impl World {
         Box::pin(self.enable_backup()).await?;
         let policy = (restore.request == RestoreRequest::Automatic).then_some("Automatic");
         self.patch_without_restart(json!({"backup": {"restore": policy}})).await?;
-        let original = Box::pin(self.read_original(restore.loss)).await?;
+        let saved = if restore.loss == Loss::Volume { SavedSecrets::All } else { restore.saved };
+        let mut original = Box::pin(self.read_original(restore.loss)).await?;
+        let has_leaver = saved != SavedSecrets::Nothing && Box::pin(self.create_leaver()).await?;
         let backed_up_at = Box::pin(self.back_up()).await?;
+        if has_leaver {
+            Box::pin(self.revoke_leaver(&mut original)).await?;
+        }
 
         let pod = self.kubelets[&Namespace::Home].broker().await?.pod;
         self.home().volume = None;
@@ -117,12 +124,44 @@ impl World {
         Box::pin(self.check_retention_is_kept(&original)).await?;
         self.settle().await?;
         Box::pin(self.check_restored(&original)).await?;
-        let saved = if restore.loss == Loss::Volume { SavedSecrets::All } else { restore.saved };
+        retry(async || self.ensure_leaver(false).await).await.context("the restore has brought back a revoked user")?;
         Box::pin(self.check_saved_secrets(&original, saved)).await?;
         self.until_backed_up(backed_up_at).await?;
         Box::pin(self.continue_with(restore.sequel)).await?;
         Box::pin(self.check_restart_changes_nothing()).await?;
         self.settle().await
+    }
+
+    /// Creates the User [`LEAVER`]. Returns false if the broker accepts no passwords.
+    async fn create_leaver(&self) -> Result<bool> {
+        if self.kubelets[&Namespace::Home].broker().await?.for_passwords.is_none() {
+            return Ok(false);
+        }
+        let spec = json!({"clusterRef": {"name": CLUSTER}, "authentication": {"type": "scram-sha-512"}});
+        self.namespaces.home(Kind::User).create(LEAVER, &json!({"spec": spec})).await?;
+        retry(async || self.ensure_leaver(true).await).await?;
+        Ok(true)
+    }
+
+    /// Deletes that User, and saves the list of known users once it has lost the name.
+    async fn revoke_leaver(&self, original: &mut Original) -> Result<()> {
+        self.namespaces.home(Kind::User).delete(LEAVER, &DeleteParams::background()).await?;
+        let list = names::known_users(CLUSTER);
+        let current = retry(async || {
+            let current = self.secrets(Namespace::Home).get(&list).await?.context("no list of known users")?;
+            ensure!(current["data"][LEAVER].is_null(), "{LEAVER} is still listed");
+            Ok(current)
+        })
+        .await?;
+        original.secrets.retain(|(_, secret)| name(secret) != list);
+        original.secrets.push((Namespace::Home, current));
+        Ok(())
+    }
+
+    async fn ensure_leaver(&self, has_account: bool) -> Result<()> {
+        let accounts = Inventory::read(&self.namespaces, Namespace::Home).await?.accounts;
+        ensure!(accounts.contains(LEAVER) == has_account, "the broker has the accounts {accounts:?}");
+        Ok(())
     }
 
     /// A User has to be reconciled to get into the new list of known users.
