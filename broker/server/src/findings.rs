@@ -92,6 +92,7 @@ impl Broker {
         let controller = self.cluster.controller.status().borrow().controller;
         let interval_of =
             |broker| self.settings.current_number(&self.image(), broker, "remote.log.snapshot.interval.ms");
+        let image = self.image();
         Some(TieredStorageView {
             probed: status.is_probed,
             store_error: status.store_error,
@@ -99,7 +100,8 @@ impl Broker {
             conflict_reason: conflict.map(|conflict| conflict.reason.to_string()),
             problems: status.problems,
             snapshot_interval_ms: controller.map(interval_of),
-            is_unused: is_bucket_unused(&self.image()),
+            is_unused: is_bucket_unused(&image),
+            are_uploads_paused: image.are_uploads_paused(),
         })
     }
 

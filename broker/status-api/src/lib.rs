@@ -109,6 +109,9 @@ pub struct TieredStorageView {
     /// Whether the metadata refers to no snapshot and no object, so that the cluster would lose nothing together with its bucket.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub is_unused: bool,
+    /// Whether the same metadata pauses all uploads, so that an unused bucket stays unused.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub are_uploads_paused: bool,
 }
 
 /// What keeps the replicas of a partition from being elected. Each list contains broker ids, and a broker can be in several.

@@ -306,7 +306,7 @@ impl Scheduler {
         self.rules.interval_ms = self.current_number(image, "remote.log.upload.interval.ms");
         self.rules.flush_interval_ms = self.current_number(image, "remote.log.snapshot.interval.ms");
         self.rules.gap_delay_ms = self.current_number(image, "remote.log.gap.delay.ms");
-        self.rules.has_conflict = image.bucket_conflict().is_some();
+        self.rules.are_uploads_stopped = image.bucket_conflict().is_some() || image.are_uploads_paused();
         let rate = self.current_number(image, "remote.log.manager.copy.max.bytes.per.second").max(1) as u64;
         if rate != self.throttle.bytes_per_second() {
             self.throttle = Throttle::new(rate, self.now());

@@ -61,8 +61,8 @@ pub struct UploadRules {
     pub retention_interval_ms: i64,
     /// The monotonic time from which those intervals count. All partitions share it, so that elections do not restart them.
     pub started_ms: i64,
-    /// Whether the cluster has stopped all uploads.
-    pub has_conflict: bool,
+    /// Whether the cluster has a bucket conflict, or has paused its uploads.
+    pub are_uploads_stopped: bool,
     /// Whether the volume is above the percentage for early deletion.
     pub is_volume_filling: bool,
 }
@@ -291,7 +291,7 @@ impl TieredLeader {
         if !matches!(
             state.phase,
             BucketPhase::Tiered(TieredPhase::Active) | BucketPhase::Backup(BackupPhase::Uploading)
-        ) || facts.rules.has_conflict
+        ) || facts.rules.are_uploads_stopped
         {
             // The controller accepts no new head now.
             self.drop_uploads();
@@ -475,7 +475,7 @@ impl TieredLeader {
         if let Due::Later(due_ms) = due {
             steps.visit_by(due_ms);
         }
-        if facts.rules.has_conflict || facts.needs_head {
+        if facts.rules.are_uploads_stopped || facts.needs_head {
             self.blocked = None;
             return;
         }

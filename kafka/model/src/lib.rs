@@ -44,7 +44,7 @@ pub use identity::{
     BrokerId, ClusterId, ClusterIdError, DirectoryId, NamedPartition, TopicId, TopicIdPartition, TopicPartition,
 };
 pub use offset_reset::OffsetReset;
-pub use operator_settings::{LOG_LEVEL, OPERATOR_RESOURCE, operator_setting};
+pub use operator_settings::{LOG_LEVEL, OPERATOR_RESOURCE, UPLOADS_PAUSED, operator_setting};
 pub use planted::Planted;
 pub use principal::{InvalidPrincipal, Principal};
 pub use producer::{

@@ -12,6 +12,10 @@ pub const OPERATOR_RESOURCE: &str = "operator";
 /// The operator's setting with the log levels of all brokers, in the syntax of RUST_LOG. Kafka has no such setting.
 pub const LOG_LEVEL: &str = "log.level";
 
+/// The operator's setting that keeps a bucket from being used for the first time, while the brokers restart with another URL. Its
+/// value is always `true`. Kafka has no such setting.
+pub const UPLOADS_PAUSED: &str = "remote.log.uploads.paused";
+
 /// The type of a broker setting that the operator changes without a restart; `None` if it needs one, or if it is an
 /// [`UnusedSetting`], which the operator does not pass on.
 ///

@@ -34,7 +34,7 @@ use kube::runtime::events::EventType;
 use kube::{Resource, ResourceExt};
 use odradek_crds::{Cluster, ClusterStatus};
 use odradek_plan::balancing::needs_attention;
-use odradek_plan::cluster::bucket::{CONDITION as BUCKET_READY, awaits_probe, former_url, is_unused};
+use odradek_plan::cluster::bucket::{CONDITION as BUCKET_READY, awaits_probe, needs_confirmation};
 use odradek_plan::cluster::certificates::VOLUMES_NOT_RESTORED;
 use odradek_plan::cluster::findings::{self, DIRECTORIES_SET_ASIDE, REPLICA_DAMAGED, TRUNCATION_REFUSED};
 use odradek_plan::cluster::http_service::condition as service_condition;
@@ -97,9 +97,9 @@ pub async fn reconcile(cluster: Arc<Cluster>, context: Arc<Context>) -> Result<A
     deletion::sync_finalizer(cluster, &context).await?;
 
     let mut observed = Box::pin(fetch::fetch(cluster, &context.client)).await?;
-    if former_url(cluster, &observed).is_some() && !observed.pods.is_empty() {
-        let view = read_view(&key(cluster), &brokers_to_ask(&observed), &context).await;
-        observed.is_bucket_unused = view.is_ok_and(|view| is_unused(&view));
+    if needs_confirmation(cluster, &observed) {
+        let confirmed = Box::pin(bucket::confirm_unused(&key(cluster), &brokers_to_ask(&observed), &context)).await;
+        observed.is_bucket_unused = confirmed.unwrap_or_default();
     }
     let valid = validate::validate(cluster, &observed, &context.settings);
     let (mut valid, failures) = Box::pin(external::write_services(cluster, valid, &mut observed, &context)).await;
@@ -251,7 +251,8 @@ async fn reconcile_objects(
         found = context.kafka.findings(&key, &ask).await;
     }
     let mut valid = scaling::without_retiring(all, &report.scaling.retiring);
-    report.bucket = Box::pin(Writer { cluster, valid: &valid, context }.bucket_condition(&found)).await;
+    let is_restoring = view.is_some() && serving.is_none();
+    report.bucket = Box::pin(Writer { cluster, valid: &valid, context }.bucket_condition(&found, is_restoring)).await;
     // During a failover two brokers may report the backup, and only the older recovery point is certain.
     let backups = found.values().map(|found| &found.backup).filter(|backup| backup.is_reported);
     report.backup = backups.min_by_key(|backup| backup.recovery_point_ms).cloned();

@@ -29,9 +29,7 @@ pub(super) async fn apply(
         return Some(refusal);
     }
     let names = changes.keys().map(String::as_str).collect::<Vec<_>>().join(", ");
-    // Each broker forwards the request to the controller.
-    let broker = view.controller.map(|controller| controller.id).or(view.brokers.first().map(|broker| broker.id));
-    if let Err(error) = context.kafka.alter_operator_settings(&key(cluster), broker.unwrap_or(0), &changes).await {
+    if let Err(error) = context.kafka.alter_operator_settings(&key(cluster), broker_for_changes(view), &changes).await {
         return Some(failure(&names, &error));
     }
     context.metrics.count_write(KIND);
@@ -39,6 +37,11 @@ pub(super) async fn apply(
     let note = format!("changed these broker settings without a restart: {names}");
     context.publish_event(&cluster.object_ref(&()), None, EventType::Normal, "ChangedSettings", "Apply", note).await;
     None
+}
+
+/// The controller if there is one. Any other broker would forward a change to it.
+pub(super) fn broker_for_changes(view: &ClusterView) -> i32 {
+    view.controller.map(|controller| controller.id).or(view.brokers.first().map(|broker| broker.id)).unwrap_or(0)
 }
 
 fn failure(names: &str, error: &KafkaError) -> PhaseFailure {

@@ -111,6 +111,9 @@ fn alter(image: &Image, settings: &ControllerSettings, command: &AlterBucket) ->
         AlterBucket::NameSnapshot(name) if name.number <= bucket.highest_number() => {
             Err("the number of the snapshot does not rise")
         }
+        AlterBucket::NameSnapshot(_) if image.are_uploads_paused() => {
+            Err("uploads are paused until all brokers have restarted with the new URL of the bucket")
+        }
         AlterBucket::NameSnapshot(name) => {
             bucket.add_snapshot(*name);
             Ok(vec![bucket.record()])

@@ -19,7 +19,7 @@ use odradek_client_metrics::SubscriptionError;
 use odradek_model::{
     Account, BrokerId, CORDONED_LOG_DIRS, DEAD_LETTER_TOPIC, DynamicScope, GROUP_SETTINGS, GroupSetting, LOG_LEVEL,
     PURGE_TOPIC, RESTORE_TOPIC, SettingError, SettingKind, ShareGroupConfig, TopicDefaults, TopicOverrides,
-    TopicSettings, UnusedSetting, check_group_settings, dynamic_broker_setting, operator_setting,
+    TopicSettings, UPLOADS_PAUSED, UnusedSetting, check_group_settings, dynamic_broker_setting, operator_setting,
 };
 use thiserror::Error;
 
@@ -427,7 +427,8 @@ fn kind_in_scope(name: &str, of: BrokerSettingsScope) -> Result<SettingKind, Str
         )
     };
     if of == BrokerSettingsScope::Operator {
-        return operator_setting(name).or((name == LOG_LEVEL).then_some(SettingKind::Text)).ok_or_else(unknown);
+        let is_own = [LOG_LEVEL, UPLOADS_PAUSED].contains(&name);
+        return operator_setting(name).or(is_own.then_some(SettingKind::Text)).ok_or_else(unknown);
     }
     let (kind, scope) = dynamic_broker_setting(name).ok_or_else(|| match UnusedSetting::find(name) {
         Some(unused) => format!("{} (brokers do not use it: {})", unknown(), unused.reason),

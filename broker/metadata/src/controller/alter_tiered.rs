@@ -54,8 +54,8 @@ pub struct TieredProposal {
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[expect(clippy::large_enum_variant, reason = "almost every change is a commit")]
 pub enum TieredChange {
-    /// Commits this state, which has the next version. If it has a new head or generation during a bucket conflict,
-    /// only its log start counts.
+    /// Commits this state, which has the next version. If it has a new head or generation during a bucket conflict
+    /// or a pause of the uploads, only its log start counts.
     Commit(BucketState),
     /// Moves the leadership to this in-sync replica, which stores records that the leader lacks.
     HandOver(BrokerId),
@@ -82,7 +82,7 @@ pub(super) fn decide(image: &Image, settings: &ControllerSettings, command: &Alt
                     records.extend(complete_reassignment(image, settings, key));
                     Some(complete_switch_off(image, key, new))
                 }
-                Ok(()) => commit(key, old, new, has_conflict),
+                Ok(()) => commit(key, old, new, has_conflict || image.are_uploads_paused()),
                 Err(reason) => {
                     let (topic_id, partition, leader) = (key.topic, key.partition, command.broker_id);
                     warn!(%topic_id, partition, %leader, reason, "leader proposed an invalid tiered state; ignoring it");
@@ -194,9 +194,9 @@ fn has_new_head(old: &BucketState, new: &BucketState) -> bool {
     new.objects.is_some_and(|new| old.objects.is_none_or(|old| old.head != new.head))
 }
 
-fn commit(key: TopicIdPartition, old: &BucketState, new: &BucketState, has_conflict: bool) -> Option<Record> {
+fn commit(key: TopicIdPartition, old: &BucketState, new: &BucketState, are_uploads_stopped: bool) -> Option<Record> {
     let changes_chain = has_new_head(old, new) || new.generation != old.generation;
-    let next = if has_conflict && changes_chain { old.starting_at(new.log_start) } else { *new };
+    let next = if are_uploads_stopped && changes_chain { old.starting_at(new.log_start) } else { *new };
     (next != *old).then(|| TieredPartitionRecord::new(key, &BucketState { version: old.version + 1, ..next }).into())
 }
 

@@ -10,7 +10,7 @@ use std::fmt;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use odradek_model::SnapshotName;
+use odradek_model::{SnapshotName, UPLOADS_PAUSED};
 
 use super::apply::inconsistent;
 use super::{ApplyError, Image};
@@ -140,6 +140,13 @@ impl Image {
     /// The bucket conflict, if there is one.
     pub fn bucket_conflict(&self) -> Option<BucketConflict> {
         self.bucket.conflict
+    }
+
+    /// Whether the controller commits no snapshot and no object, because of [`UPLOADS_PAUSED`]. Brokers with different buckets can
+    /// then run side by side. The setting has no effect once there is a snapshot, so it cannot stop a backup.
+    pub fn are_uploads_paused(&self) -> bool {
+        let of_operator = self.broker_settings(crate::BrokerSettingsScope::Operator);
+        self.bucket.highest_number() == 0 && of_operator.is_some_and(|settings| settings.contains_key(UPLOADS_PAUSED))
     }
 
     pub(super) fn change_bucket(&mut self, record: &TieredClusterRecord, unknown: &Bytes) -> Result<(), ApplyError> {

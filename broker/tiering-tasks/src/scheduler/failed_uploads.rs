@@ -96,7 +96,7 @@ impl Scheduler {
         if leadership.is_some_and(|known| !known.puts.is_empty()) {
             return None;
         }
-        if leadership.is_none() || !steps.is_overdue || self.rules.has_conflict {
+        if leadership.is_none() || !steps.is_overdue || self.rules.are_uploads_stopped {
             self.failed_uploads.remove(key);
         }
         steps.upload.filter(|_| self.failed_uploads.retry_at(key, now).is_none())

@@ -58,7 +58,7 @@ impl TieredLeader {
     ) -> Option<BucketState> {
         let committed = facts.state;
         let first_log_end = *self.backup.first_log_end.get_or_insert(facts.log_end);
-        if facts.rules.has_conflict || facts.settings.tiering.is_copy_disabled {
+        if facts.rules.are_uploads_stopped || facts.settings.tiering.is_copy_disabled {
             self.drop_uploads();
             return None;
         }

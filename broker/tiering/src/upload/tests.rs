@@ -154,7 +154,7 @@ fn a_switch_settles_at_the_local_start_even_during_a_conflict() {
     use TieredPhase::{Active, Backfilling, Starting, Stopping};
     for phases in [&[Tiered(Starting), Tiered(Active)][..], &[Tiered(Stopping), Tiered(Backfilling), Disabled]] {
         let mut fixture = Fixture::new(&[40, 500]);
-        (fixture.state.phase, fixture.rules.has_conflict) = (phases[0], true);
+        (fixture.state.phase, fixture.rules.are_uploads_stopped) = (phases[0], true);
         for phase in &phases[1..] {
             if let Some(survey) = fixture.visit().survey {
                 assert!(fixture.leader.conclude_survey(&survey, &[]));
@@ -319,7 +319,7 @@ fn objects_from_before_a_switch_or_a_conflict_are_never_committed() {
         let mut fixture = Fixture::new(&[0, 300]);
         fixture.upload();
         let late = fixture.visit().upload.unwrap();
-        (fixture.state.generation, fixture.rules.has_conflict) = (generation, has_conflict);
+        (fixture.state.generation, fixture.rules.are_uploads_stopped) = (generation, has_conflict);
         assert_eq!((fixture.proposed(), fixture.complete(&late)), (None, None));
     }
 }

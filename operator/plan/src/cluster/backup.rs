@@ -7,7 +7,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use k8s_openapi::jiff::Timestamp;
 use odradek_crds::backup::{BackupStatus, MAX_UNPROTECTED_TOPICS};
 
-use super::bucket::quote;
+use super::findings::quote;
 use crate::conditions::{ConditionStatus, NewCondition, new_condition};
 use crate::kafka::{BackupReport, ClusterView};
 

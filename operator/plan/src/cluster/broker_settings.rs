@@ -15,7 +15,7 @@ use odradek_crds::logging::Logging;
 use odradek_crds::names::{ADOPT_BUCKET_ANNOTATION, RESUME_BUCKET_ANNOTATION};
 use odradek_model::{
     BACKUP_HISTORY, LOG_LEVEL, SPARSE_HISTORY, SettingNotice, TopicDefaults, TopicOverrides, TopicSettings,
-    UnusedSetting, operator_setting,
+    UPLOADS_PAUSED, UnusedSetting, operator_setting,
 };
 
 use super::settings::{self, CheckedSettings};
@@ -24,12 +24,17 @@ use crate::kafka::{ClusterView, DynamicSettingView};
 /// The dynamic setting of all brokers that `spec.rebalance.throttleBytesPerSec` determines.
 const COPY_RATE: &str = "follower.replication.throttled.rate";
 
+/// The operator's settings that are no broker settings, and so never come from `spec.config`.
+const OWN_SETTINGS: [&str; 2] = [LOG_LEVEL, UPLOADS_PAUSED];
+
 /// The settings and log levels in the spec of a Cluster.
 #[derive(Clone, Debug, Default)]
 pub struct BrokerSettings {
     checked: CheckedSettings,
     /// `spec.logging` in the syntax of RUST_LOG.
     pub log_levels: Option<String>,
+    /// Whether the operator sets [`UPLOADS_PAUSED`], because the URL of the bucket is being corrected.
+    pub(super) pauses_uploads: bool,
     /// Whether the operator sets [`COPY_RATE`].
     limits_copying: bool,
 }
@@ -44,6 +49,7 @@ impl BrokerSettings {
         Self {
             checked,
             log_levels: spec.logging.as_ref().map(log_levels),
+            pauses_uploads: false,
             limits_copying: spec.rebalance.is_some_and(|rebalance| rebalance.throttle_bytes_per_sec.is_some()),
         }
     }
@@ -89,10 +95,12 @@ impl BrokerSettings {
         let present = &view.operator_settings;
         let accepted = self.accepted().iter().filter(|(name, _)| operator_setting(name).is_some());
         let accepted = accepted.map(|(name, value)| (name.as_str(), value));
+        let pause = self.pauses_uploads.then(|| true.to_string());
+        let accepted = accepted.chain(pause.iter().map(|value| (UPLOADS_PAUSED, value)));
         let wanted: BTreeMap<&str, &String> =
             accepted.chain(self.log_levels.iter().map(|levels| (LOG_LEVEL, levels))).collect();
         let removed = present.keys().filter(|name| {
-            let is_of_config = *name != LOG_LEVEL && settings::annotation_of(name).is_none();
+            let is_of_config = !OWN_SETTINGS.contains(&name.as_str()) && settings::annotation_of(name).is_none();
             let is_refused = is_of_config && self.checked.refused.contains(*name);
             !wanted.contains_key(name.as_str()) && !is_refused && !self.postpones_removal(name, present)
         });
@@ -126,8 +134,9 @@ impl BrokerSettings {
     fn postpones_removal(&self, name: &str, present: &BTreeMap<String, String>) -> bool {
         let CheckedSettings { accepted, refused, .. } = &self.checked;
         let is_removed = !accepted.contains_key(name) && !refused.contains(name);
-        let is_of_config =
-            name != LOG_LEVEL && settings::controlled_by(name).is_none() && settings::annotation_of(name).is_none();
+        let is_of_config = !OWN_SETTINGS.contains(&name)
+            && settings::controlled_by(name).is_none()
+            && settings::annotation_of(name).is_none();
         // The kept setting would override a new synonym. One that the brokers already have is no replacement.
         let is_replaced = self.overridden_by(name).is_some_and(|synonym| present.get(synonym) != accepted.get(synonym));
         is_removed && is_of_config && !is_replaced && !refused.is_empty()

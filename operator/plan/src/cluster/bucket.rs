@@ -14,10 +14,11 @@ use odradek_crds::bucket::BucketStatus;
 use odradek_crds::storage::StorageType;
 use odradek_crds::{Cluster, names};
 
-use super::ObservedCluster;
 use super::brokers::has_never_started;
-use super::findings::without_durations;
+use super::findings::{quote, without_durations};
 use super::resolved::Broker;
+use super::validated::Pause;
+use super::{ObservedCluster, restore};
 use crate::conditions::{ConditionStatus, NewCondition, new_condition};
 use crate::failure::ValidationError;
 use crate::kafka::{ClusterView, TieredStorageReport};
@@ -29,14 +30,11 @@ const CONFLICT: &str = "Conflict";
 const SECRET_MISSING: &str = "SecretMissing";
 const PROBING: &str = "Probing";
 const STORE_ERROR: &str = "StoreError";
-/// Maximum number of characters that a message quotes of one text. A message has at most three quotes, so that it fits into
-/// its 2,048 characters.
-const MAX_QUOTE_LENGTH: usize = 500;
 /// Maximum number of brokers of which a message quotes a problem.
 const MAX_PROBLEMS: usize = 2;
 
 /// The URL that the brokers have had so far, if the spec has another one or none. Claims record it, since they outlive the status.
-pub fn former_url<'a>(cluster: &'a Cluster, observed: &'a ObservedCluster) -> Option<&'a str> {
+fn former_url<'a>(cluster: &'a Cluster, observed: &'a ObservedCluster) -> Option<&'a str> {
     let wanted = cluster.spec.bucket.as_ref().map(|spec| spec.url.trim_end_matches('/'));
     let is_active = |claim: &&BTreeMap<String, String>| {
         claim.get(names::BROKER_STATE_ANNOTATION).is_none_or(|state| state != "retired")
@@ -48,8 +46,30 @@ pub fn former_url<'a>(cluster: &'a Cluster, observed: &'a ObservedCluster) -> Op
     urls.find(|url| Some(url.trim_end_matches('/')) != wanted)
 }
 
-/// Whether the answering broker knows of nothing in the bucket, and cannot write to it. A bucket that works counts as used even if
-/// it has only probes, since the brokers could upload records to it until the last of them has restarted with another URL.
+/// Whether the spec asks for another URL than the running brokers have, and these have to confirm that theirs [`stays_unused`].
+pub fn needs_confirmation(cluster: &Cluster, observed: &ObservedCluster) -> bool {
+    let was_used = cluster.status.as_ref().and_then(|status| status.bucket.as_ref()).is_some_and(|bucket| bucket.used);
+    let may_ask = !observed.pods.is_empty() && Pause::of(cluster) == Pause::Nothing;
+    may_ask && !was_used && former_url(cluster, observed).is_some()
+}
+
+/// Whether the bucket is unused, and cannot be used during a rollout. The same commit in Git may correct the URL and the
+/// credentials, and the credentials reach the brokers first. During a restore, all brokers restart at once, and accept no setting.
+pub fn stays_unused(view: &ClusterView) -> bool {
+    let is_paused = view.tiered_storage.as_ref().is_none_or(|bucket| bucket.are_uploads_paused);
+    is_unused(view) && (is_paused || restore::is_running(view))
+}
+
+/// Whether a broker runs with another bucket than `url`, or would get one with its next pod.
+pub(super) fn is_changing(url: Option<&str>, observed: &ObservedCluster) -> bool {
+    let templates = observed.stateful_sets.values().filter_map(|live| live.spec.as_ref()?.template.metadata.as_ref());
+    let pods = observed.pods.values().map(|pod| &pod.metadata).chain(templates);
+    let mut urls = pods.filter_map(|metadata| metadata.annotations.as_ref()?.get(names::BUCKET_ANNOTATION));
+    urls.any(|found| Some(found.as_str()) != url.map(|url| url.trim_end_matches('/')))
+}
+
+/// Whether the answering broker knows of nothing in the bucket, and cannot write to it. Only a URL that has never worked counts as a
+/// typing error.
 pub fn is_unused(view: &ClusterView) -> bool {
     view.tiered_storage
         .as_ref()
@@ -67,11 +87,7 @@ pub(super) fn assign(
 ) -> Option<String> {
     let wanted = cluster.spec.bucket.as_ref().map(|spec| spec.url.clone());
     let is_new = brokers.iter().all(|broker| has_never_started(cluster, observed, broker.id));
-    let was_used = cluster.status.as_ref().and_then(|status| status.bucket.as_ref()).is_some_and(|bucket| bucket.used);
-    // During a pause, the brokers would keep the former URL for an unlimited time, and it could begin to work.
-    let is_paused =
-        cluster.spec.paused == Some(true) || cluster.spec.rollout.is_some_and(|rollout| rollout.paused == Some(true));
-    let may_change = is_new || (observed.is_bucket_unused && !was_used && !is_paused);
+    let may_change = is_new || observed.is_bucket_unused;
     let Some(url) = former_url(cluster, observed).filter(|_| !may_change) else {
         for broker in brokers {
             broker.bucket = wanted.as_ref().map(|url| url.trim_end_matches('/').to_owned());
@@ -92,17 +108,30 @@ pub(super) fn assign(
 }
 
 /// The value of `status.bucket` for the URL that applies. A use is never forgotten.
-pub(super) fn status(url: &str, previous: Option<&BucketStatus>, view: Option<&ClusterView>) -> BucketStatus {
+pub(super) fn status(
+    url: &str,
+    previous: Option<&BucketStatus>,
+    view: Option<&ClusterView>,
+    observed: &ObservedCluster,
+) -> BucketStatus {
+    // The answer may be about the former URL.
+    let view = view.filter(|_| !is_changing(Some(url), observed));
     let previous = previous.filter(|previous| previous.url.trim_end_matches('/') == url.trim_end_matches('/'));
     let used = previous.is_some_and(|previous| previous.used) || view.is_some_and(|view| !is_unused(view));
     BucketStatus { url: previous.map_or(url, |previous| &previous.url).to_owned(), used }
 }
 
 /// The reason and the message of `Stalled`, if this state of the bucket needs a person. An error of the store may end by itself,
-/// so it counts only once the backup has fallen behind.
-pub(super) fn stall(ready: &NewCondition, backed_up: Option<&NewCondition>) -> Option<(&'static str, String)> {
+/// so it counts only once the backup has fallen behind. Only a conflict counts while the operator `is_busy`, since the older volumes
+/// that cause it may also keep partitions offline.
+pub(super) fn stall(
+    ready: &NewCondition,
+    backed_up: Option<&NewCondition>,
+    is_busy: bool,
+) -> Option<(&'static str, String)> {
     let reason = match ready.reason.as_str() {
         CONFLICT => "BucketConflict",
+        _ if is_busy => return None,
         SECRET_MISSING => "BucketSecretMissing",
         STORE_ERROR if backed_up.is_some_and(|condition| condition.status == ConditionStatus::False) => "BackupFailing",
         _ => return None,
@@ -115,6 +144,8 @@ pub(super) fn stall(ready: &NewCondition, backed_up: Option<&NewCondition>) -> O
 pub struct ObservedBucket {
     /// A Secret that the spec names, and that does not exist.
     pub missing_secret: Option<String>,
+    /// Whether the brokers have responded, but give no reports because a restore runs.
+    pub is_restoring: bool,
     /// Whether the spec asks for a backup.
     pub has_backup: bool,
     /// The report of each broker of the Cluster; `None` if the broker has not responded.
@@ -177,7 +208,8 @@ impl ObservedBucket {
             .map(|name| format!("`{name}: \"{}\"`", report.conflict_id));
         let (restore, further_loss) = if self.has_backup {
             (
-                "restore the backup into a new Cluster, with spec.restoreFrom.clusterId set to status.clusterId; ",
+                "restore the backup into a new Cluster of another name, with spec.restoreFrom.clusterId set to \
+                 status.clusterId, and then with the snapshot that it proposes; ",
                 ", and the newer backup of all topics that are not tiered",
             )
         } else {
@@ -197,7 +229,8 @@ impl ObservedBucket {
     /// the condition does not become true without it. But a true condition stays true while a broker restarts.
     fn awaited(&self, was_available: bool) -> Option<String> {
         if self.responses().next().is_none() {
-            return Some("the brokers to respond".to_owned());
+            let awaited = if self.is_restoring { "the end of the restore" } else { "the brokers to respond" };
+            return Some(awaited.to_owned());
         }
         self.reports.iter().find_map(|(id, report)| match report {
             None => (!was_available).then(|| format!("broker {id} to respond")),
@@ -222,12 +255,6 @@ impl ObservedBucket {
 /// Whether the condition can change with the next probe or adoption of any broker, which no watch reports.
 pub fn awaits_probe(condition: &NewCondition) -> bool {
     [PROBING, STORE_ERROR, CONFLICT].contains(&condition.reason.as_str())
-}
-
-/// Shortens a text that may come from the store's server, and removes the characters that would control a terminal.
-pub(super) fn quote(text: &str) -> String {
-    let shortened = text.trim_end_matches('.').chars().take(MAX_QUOTE_LENGTH);
-    shortened.map(|character| if character.is_control() { ' ' } else { character }).collect()
 }
 
 /// The words of a message without request ids, times and durations, which differ with each probe. These are the words with a
@@ -318,7 +345,7 @@ mod tests {
         let found = ObservedBucket { has_backup: true, reports, ..ObservedBucket::default() }.condition("s3://a", None);
         let steps = ["resume-bucket", "restore the backup", "last resort", "adopt-bucket", "the newer backup"];
         assert!(steps.map(|step| found.message.find(step).unwrap()).is_sorted(), "{found:?}");
-        assert_eq!(stall(&found, None).unwrap().0, "BucketConflict");
+        assert_eq!(stall(&found, None, true).unwrap().0, "BucketConflict");
     }
 
     #[test]

@@ -22,6 +22,10 @@ pub const DIRECTORIES_SET_ASIDE: &str = "DirectoriesSetAside";
 /// Reason of `Available` while clients can use the cluster, but background tasks of replicas make no progress.
 pub const TASKS_STALLED: &str = "TasksStalled";
 
+/// Maximum number of characters that a message quotes of one text. A message has at most three quotes, so that it fits into
+/// its 2,048 characters.
+const MAX_QUOTE_LENGTH: usize = 500;
+
 /// The end of the message about stalled tasks.
 const STALL_ADVICE: &str = "; see docs/guides/alerts.md#odradektaskstalled";
 
@@ -112,6 +116,12 @@ pub(super) fn earlier_stalled_tasks(
     let message = &conditions::find(previous, "Available")?.message;
     let stalls = message.get(message.find("; broker ")?..)?;
     (stalls.ends_with(STALL_ADVICE) && names_silent_broker(stalls, findings, brokers)).then(|| stalls.to_owned())
+}
+
+/// Shortens a text that may come from the store's server, and removes the characters that would control a terminal.
+pub(super) fn quote(text: &str) -> String {
+    let shortened = text.trim_end_matches('.').chars().take(MAX_QUOTE_LENGTH);
+    shortened.map(|character| if character.is_control() { ' ' } else { character }).collect()
 }
 
 /// Turns `A for 70 s: B (3 s ago)` into `A: B`. Each reconciliation would otherwise write another status.

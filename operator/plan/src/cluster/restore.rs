@@ -13,7 +13,7 @@ use odradek_crds::{Cluster, ClusterStatus, DeletionPolicy};
 use serde_json::json;
 
 use super::broker_settings::BrokerSettings;
-use super::bucket::quote;
+use super::findings::quote;
 use super::resolved::{Restore, RestoreSource};
 use super::{ObservedCluster, brokers, pod};
 use crate::conditions::{self, ConditionStatus, NewCondition, new_condition};

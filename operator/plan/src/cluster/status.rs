@@ -181,7 +181,10 @@ pub fn status(cluster: &Cluster, valid: &ValidatedCluster, report: &ReconcileRep
         rebalance: report.scaling.rebalance.clone().or(previous.rebalance),
         maintenance: valid.window.status().cloned(),
         backup: report.backup.as_ref().map(backup::status).or(previous.backup).filter(|_| valid.backup.is_some()),
-        bucket: valid.bucket_url.as_ref().map(|url| bucket::status(url, previous.bucket.as_ref(), view)),
+        bucket: valid
+            .bucket_url
+            .as_ref()
+            .map(|url| bucket::status(url, previous.bucket.as_ref(), view, &report.observed)),
         restore,
         conditions: conditions::merge(&previous.conditions, new_conditions, generation, now),
     }
@@ -233,14 +236,14 @@ struct BackupConditions {
 }
 
 impl BackupConditions {
-    /// The reason and the message of `Stalled`, if the restore or the bucket needs a person. Only a blocked restore counts while
-    /// the operator has other work, since no broker becomes ready before it ends.
+    /// The reason and the message of `Stalled`, if the restore or the bucket needs a person. A blocked restore counts even
+    /// while the operator has other work, since no broker becomes ready before it ends.
     fn stall(&self, report: &ReconcileReport, is_busy: bool) -> Option<(&'static str, String)> {
-        let of_bucket = report.bucket.as_ref().and_then(|ready| bucket::stall(ready, self.backed_up.as_ref()));
         let of_restore = self.restored.as_ref().and_then(restore::stall);
-        let is_blocked = report.is_restoring() && of_restore.is_some();
+        let is_busy = is_busy && !(report.is_restoring() && of_restore.is_some());
+        let of_bucket = report.bucket.as_ref().and_then(|ready| bucket::stall(ready, self.backed_up.as_ref(), is_busy));
         // A missing Secret is the cause of a blocked restore.
-        of_bucket.or(of_restore).filter(|_| is_blocked || !is_busy)
+        of_bucket.or(of_restore.filter(|_| !is_busy))
     }
 }
 

@@ -52,7 +52,7 @@ pub fn validate(cluster: &Cluster, observed: &ObservedCluster, operator: &Operat
     errors.extend(set.refusal.clone());
     let target = version::target(cluster, observed, &operator.version);
     errors.extend(target.refusal.clone());
-    let settings = BrokerSettings::new(spec, cluster.annotations());
+    let mut settings = BrokerSettings::new(spec, cluster.annotations());
     errors.extend(settings.refusal().map(|message| invalid("InvalidConfig", message)));
     let needs_zones = spec.rack.as_ref().is_some_and(|rack| rack.zones.is_empty());
     let mut may_create = true;
@@ -88,8 +88,10 @@ pub fn validate(cluster: &Cluster, observed: &ObservedCluster, operator: &Operat
     let external_hosts = external.bootstrap_hosts();
     let mut brokers = resolve_brokers(&set, &settings, &storage, &images, &external);
     let bucket_url = bucket::assign(cluster, observed, &mut brokers, &mut errors);
+    settings.pauses_uploads =
+        bucket::needs_confirmation(cluster, observed) || bucket::is_changing(bucket_url.as_deref(), observed);
     advise_restore(cluster, &set.cluster_id, &mut brokers);
-    let pause = pause(cluster);
+    let pause = Pause::of(cluster);
     if pause == Pause::Everything {
         // There will be no new ones.
         brokers.retain(|broker| set.had_volume.contains(&broker.id));
@@ -176,15 +178,6 @@ fn former_ports(listeners: &[Listener], observed: &ObservedCluster) -> BTreeMap<
         .filter(|(port, _)| current().all(|number| number != *port))
         .map(|(port, name)| (port, name.to_owned()))
         .collect()
-}
-
-fn pause(cluster: &Cluster) -> Pause {
-    let rollout = cluster.spec.rollout.unwrap_or_default().paused.unwrap_or_default();
-    match (cluster.spec.paused.unwrap_or_default(), rollout) {
-        (true, _) => Pause::Everything,
-        (false, true) => Pause::Rollout,
-        (false, false) => Pause::Nothing,
-    }
 }
 
 fn window(cluster: &Cluster, observed: &ObservedCluster, errors: &mut Vec<ValidationError>) -> WindowState {

@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use k8s_openapi::api::core::v1::ResourceRequirements;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
+use odradek_crds::Cluster;
 use odradek_crds::backup::Backup;
 use odradek_crds::bucket::Bucket;
 use odradek_crds::cluster::Listener;
@@ -32,6 +33,17 @@ pub enum Pause {
     Rollout,
     /// `spec.paused`: everything except for certificates and the disruption budget.
     Everything,
+}
+
+impl Pause {
+    pub(super) fn of(cluster: &Cluster) -> Self {
+        let rollout = cluster.spec.rollout.unwrap_or_default().paused.unwrap_or_default();
+        match (cluster.spec.paused.unwrap_or_default(), rollout) {
+            (true, _) => Self::Everything,
+            (false, true) => Self::Rollout,
+            (false, false) => Self::Nothing,
+        }
+    }
 }
 
 /// A Cluster with all values that its objects need.

@@ -3,8 +3,10 @@
 
 use odradek_assembly::config::{Config, TieredStorage};
 use odradek_crds::names::{BUCKET_ANNOTATION, CLUSTER_ID_ANNOTATION, CLUSTER_LABEL};
+use odradek_model::UPLOADS_PAUSED;
 use odradek_plan::cluster::pod_layout::file_of;
 use odradek_plan::cluster::{ObservedCluster, build};
+use odradek_plan::kafka::ClusterView;
 use serde_json::{Value, json};
 
 use crate::planned::{cluster, created, validated};
@@ -82,7 +84,13 @@ fn a_new_cluster_on_the_same_volumes_needs_the_same_bucket() {
         claim.spec.get_or_insert_default().volume_name = Some("volume".into());
     }
     let unused = validated(&cluster(&other), &ObservedCluster { is_bucket_unused: true, ..observed.clone() });
-    assert_eq!((unused.errors, unused.brokers[0].bucket.as_deref()), (vec![], Some("s3://records/other")));
+    assert_eq!((unused.errors.clone(), unused.brokers[0].bucket.as_deref()), (vec![], Some("s3://records/other")));
+    let pause = [(UPLOADS_PAUSED.to_owned(), Some("true".to_owned()))].into();
+    assert_eq!(unused.settings.changes(&ClusterView::default()), pause, "the StatefulSets have the former URL");
+    assert_eq!(
+        validated(&cluster(&other), &created(&cluster(&other))).settings.changes(&ClusterView::default()).len(),
+        0
+    );
     for spec in ["{}", other.as_str()] {
         let valid = validated(&cluster(spec), &observed);
         assert_eq!((valid.errors[0].reason, valid.may_create), ("BucketChanged", false));

@@ -6,12 +6,12 @@ mod backups;
 use odradek_model::BucketPhase::{Disabled, Tiered};
 use odradek_model::TieredPhase::{Active, Backfilling, Starting, Stopping};
 use odradek_model::{
-    BucketState, LogStart, ObjectEntry, ObjectName, SnapshotName, TIERED_STORAGE_ENABLE, TieredObjects,
+    BucketState, LogStart, ObjectEntry, ObjectName, SnapshotName, TIERED_STORAGE_ENABLE, TieredObjects, UPLOADS_PAUSED,
 };
 
 use super::*;
 use crate::records::ControllerChangeRecord;
-use crate::{BucketConflict, ConflictReason, MAX_SNAPSHOT_NAMES};
+use crate::{BrokerSettingsScope, BucketConflict, ConflictReason, MAX_SNAPSHOT_NAMES};
 
 const ENABLE: &str = "remote.storage.enable";
 
@@ -286,6 +286,23 @@ fn an_unknown_snapshot_stops_new_heads_but_not_the_log_start() {
     assert!(cluster.image.next_producer_id() >= 2 << 40);
     assert!(!cluster.finds_unknown(50, 2) && cluster.commit(&cluster.uploaded_to(20)));
     assert!(cluster.finds_unknown(51, 2), "the other cluster is still running");
+}
+
+#[test]
+fn a_pause_of_the_uploads_keeps_a_bucket_unused_but_stops_none_that_is_in_use() {
+    let mut cluster = with_store();
+    cluster.topic("t", &[&[1, 2, 3]], &[(ENABLE, "true")]);
+    let set_pause = |cluster: &mut Cluster, value: Option<&str>| {
+        let record = BrokerSettingsScope::Operator.record(UPLOADS_PAUSED, value.map(str::to_owned));
+        cluster.apply(&[record.into()]).expect("the invariants hold");
+    };
+    let snapshot = |number| AlterBucket::NameSnapshot(SnapshotName { number, id: 1 });
+    set_pause(&mut cluster, Some("true"));
+    assert!(!cluster.takes_effect(snapshot(1)) && !cluster.commit(&cluster.uploaded_to(10)));
+    set_pause(&mut cluster, None);
+    assert!(cluster.takes_effect(snapshot(1)));
+    set_pause(&mut cluster, Some("true"));
+    assert!(cluster.takes_effect(snapshot(2)) && cluster.commit(&cluster.uploaded_to(10)));
 }
 
 #[test]

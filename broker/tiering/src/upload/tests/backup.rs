@@ -442,7 +442,7 @@ fn a_conflict_or_disabled_copying_ends_the_uploads_and_the_hold() {
     for has_conflict in [false, true] {
         let mut fixture = Fixture::backup(300);
         fixture.upload();
-        (fixture.rules.has_conflict, fixture.settings.tiering.is_copy_disabled) = (has_conflict, !has_conflict);
+        (fixture.rules.are_uploads_stopped, fixture.settings.tiering.is_copy_disabled) = (has_conflict, !has_conflict);
         let steps = fixture.visit();
         assert_eq!((steps.upload, steps.proposal, steps.holds_removals), (None, None, false));
         assert_eq!(fixture.leader.uncommitted().count(), 0);

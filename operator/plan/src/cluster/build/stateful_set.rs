@@ -226,6 +226,7 @@ fn pod_template(valid: &ValidatedCluster, broker: &Broker, image: &Image) -> Pod
     all_labels.extend(scheduling::host_spread_label(valid));
     let mut annotations = additions.annotations;
     annotations.extend(address_annotations(broker));
+    annotations.extend(broker.bucket.clone().map(|url| (names::BUCKET_ANNOTATION.to_owned(), url)));
     annotations.extend(identity_hash(valid).map(|hash| (IDENTITY_ANNOTATION.to_owned(), hash)));
     annotations.extend(valid.restarts.last.clone().map(|value| (names::RESTART_ANNOTATION.to_owned(), value)));
     PodTemplateSpec {
