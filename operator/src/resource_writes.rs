@@ -65,7 +65,7 @@ where
 /// What must still be true of a resource when its status is written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Precondition {
-    /// The resource refers to the same object in Kafka.
+    /// The resource has the same uid, and refers to the same object in Kafka.
     SameTarget,
     /// The resource has not changed at all since it was read.
     SameVersion,
@@ -82,16 +82,14 @@ where
     K: Resource<DynamicType = (), Scope = NamespaceResourceScope> + Clone + Debug + Serialize + DeserializeOwned,
 {
     let (kind, name, api) = (K::kind(&()), resource.name_any(), api(resource, client));
+    // The API server ignores the uid in a patch of a status. Only the version keeps it from a new resource with the same name.
     let mut patch: Value = json!({
         "apiVersion": K::api_version(&()),
         "kind": kind,
-        "metadata": {"name": name, "uid": resource.uid()},
+        "metadata": {"name": name, "resourceVersion": resource.resource_version()},
         "status": status,
     });
     let reconciled = target(resource);
-    if precondition == Precondition::SameVersion || !reconciled.is_empty() {
-        patch["metadata"]["resourceVersion"] = json!(resource.resource_version());
-    }
     let (params, mut attempts) = (PatchParams::apply(OPERATOR).force(), 0);
     loop {
         let written = with_timeout(

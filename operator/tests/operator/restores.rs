@@ -8,6 +8,7 @@ use kube::api::{DeleteParams, ListParams, ObjectMeta, Patch, PatchParams};
 use odradek_crds::{Cluster, names};
 use odradek_e2e::control_plane::ControlPlaneOptions;
 use odradek_operator::apply::apply;
+use odradek_operator::resource_writes::write_status;
 use odradek_plan::cluster::certificates::authority_secret_names;
 use odradek_plan::ownership::Ownership;
 use serde_json::json;
@@ -26,6 +27,7 @@ async fn restores() {
     scenario!(an_earlier_request_does_not_delete_a_restored_claim(&original.beside("released").await));
     scenario!(a_write_conflict_is_retried(&original));
     scenario!(no_annotation_prevents_the_status(&original));
+    scenario!(a_new_cluster_does_not_get_the_status_of_a_deleted_one(&original.beside("again").await));
 }
 
 /// What a backup keeps of the metadata.
@@ -140,4 +142,13 @@ async fn no_annotation_prevents_the_status(test: &TestEnvironment) {
         }
     }
     assert_eq!(cluster_condition(&test.cluster("found").await, "Stalled"), "True/VolumesFound");
+}
+
+/// The advice after the loss of all volumes is to create the Cluster again. With the old status, it would keep the old cluster id.
+async fn a_new_cluster_does_not_get_the_status_of_a_deleted_one(test: &TestEnvironment) {
+    let deleted = test.create::<Cluster>(&small_cluster("c")).await;
+    test.api::<Cluster>().delete("c", &DeleteParams::default()).await.unwrap();
+    test.create::<Cluster>(&small_cluster("c")).await;
+    let is_written = write_status(&deleted, &json!({"clusterId": "old"}), &test.client).await.unwrap();
+    assert_eq!((is_written, test.cluster("c").await.status.and_then(|status| status.cluster_id)), (false, None));
 }
