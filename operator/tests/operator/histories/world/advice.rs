@@ -43,7 +43,10 @@ impl World {
         for kind in [Kind::Cluster, Kind::Topic, Kind::Group, Kind::User, Kind::Connect, Kind::Connector] {
             for place in self.namespaces.all() {
                 for resource in self.namespaces.of(kind, place).list().await? {
-                    for (reason, step) in advice::offers(&resource) {
+                    // No limit is high enough for the hostile tenant.
+                    let is_taken =
+                        |step: &Step| is_member_name(name(&resource)) || !matches!(step, Step::RaiseLimit(_));
+                    for (reason, step) in advice::offers(&resource).into_iter().filter(|(_, step)| is_taken(step)) {
                         let advised = Advised { kind, place, resource: resource.clone() };
                         by_reason.entry(reason.to_owned()).or_default().push((advised, step));
                     }
