@@ -10,7 +10,7 @@ use kube::api::DeleteParams;
 use serde_json::{Value, json};
 
 use super::{World, retry, until_deleted};
-use crate::histories::actions::{Cascade, ClusterEdit, Credentials};
+use crate::histories::actions::{Cascade, ClusterEdit, ConnectAction, Credentials};
 use crate::histories::advice::{self, Step, spec_patch};
 use crate::histories::checks::states::restore_request;
 use crate::histories::operator::Effect;
@@ -195,6 +195,9 @@ impl World {
             Step::EndPause => {
                 self.patch_advised(advised, json!({"spec": {"paused": null}})).await?;
                 self.patch_cluster(cluster, json!({"spec": {"paused": null}})).await?;
+                if *kind == Kind::Connector {
+                    Box::pin(self.change_connect(ConnectAction::Pause(false))).await?;
+                }
             }
             Step::Delete => {
                 let is_own = |slot: &Slot| (slot.kind, slot.namespace, slot.name()) == (*kind, *place, name(resource));
