@@ -130,7 +130,7 @@ pub(super) const SEARCHES: [Search; 22] = [
     }),
     search(
         PlantedBug::RevokedUserRestored,
-        "the restore has brought back a revoked user",
+        "Kafka has leaver",
         |actions| matches!(actions, [.., Action::RestoreFromBucket(restore)] if restore.saved != SavedSecrets::Nothing),
     ),
     search(PlantedBug::LaterRestoreReportedAsDone, "a restore that has not happened is reported", |actions| {

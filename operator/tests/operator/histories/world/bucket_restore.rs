@@ -30,7 +30,7 @@ use crate::histories::snapshot::{is_working, subject};
 
 /// A topic without a resource, which gets one record before each loss.
 const RECORDS: &str = "manual-records";
-/// A User that is deleted between the last snapshot and the loss.
+/// A User that is deleted between the last snapshot and the loss. The general checks fail if its account is back afterwards.
 const LEAVER: &str = "leaver";
 /// The Secret with separate credentials for the source of a restore.
 const READER_SECRET: &str = "bucket-reader";
@@ -124,7 +124,6 @@ impl World {
         Box::pin(self.check_retention_is_kept(&original)).await?;
         self.settle().await?;
         Box::pin(self.check_restored(&original)).await?;
-        retry(async || self.ensure_leaver(false).await).await.context("the restore has brought back a revoked user")?;
         Box::pin(self.check_saved_secrets(&original, saved)).await?;
         self.until_backed_up(backed_up_at).await?;
         Box::pin(self.continue_with(restore.sequel)).await?;
@@ -139,8 +138,12 @@ impl World {
         }
         let spec = json!({"clusterRef": {"name": CLUSTER}, "authentication": {"type": "scram-sha-512"}});
         self.namespaces.home(Kind::User).create(LEAVER, &json!({"spec": spec})).await?;
-        retry(async || self.ensure_leaver(true).await).await?;
-        Ok(true)
+        retry(async || {
+            let accounts = Inventory::read(&self.namespaces, Namespace::Home).await?.accounts;
+            ensure!(accounts.contains(LEAVER), "the broker has only the accounts {accounts:?}");
+            Ok(true)
+        })
+        .await
     }
 
     /// Deletes that User, and saves the list of known users once it has lost the name.
@@ -155,12 +158,6 @@ impl World {
         .await?;
         original.secrets.retain(|(_, secret)| name(secret) != list);
         original.secrets.push((Namespace::Home, current));
-        Ok(())
-    }
-
-    async fn ensure_leaver(&self, has_account: bool) -> Result<()> {
-        let accounts = Inventory::read(&self.namespaces, Namespace::Home).await?.accounts;
-        ensure!(accounts.contains(LEAVER) == has_account, "the broker has the accounts {accounts:?}");
         Ok(())
     }
 
