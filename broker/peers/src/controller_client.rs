@@ -260,7 +260,8 @@ impl ControllerClient {
         deadline: Duration,
     ) -> Result<(R::Response, odradek_model::Offset), ControllerClientError> {
         let version = R::MAX_VERSION;
-        let header = odradek_wire::RequestHeader { key: R::KEY, version, correlation_id: 0, client_id: None };
+        let header =
+            odradek_wire::RequestHeader { key: R::KEY, version, correlation_id: 0, client_id: None, via: None };
         let malformed = |what| ControllerClientError::Malformed(MalformedMessage(what));
         let segments = frame::encode_request(&header, request).map_err(|_| malformed("request"))?;
         let bytes = frame::join(segments);

@@ -17,7 +17,7 @@ use odradek_wire::client::{ClientError, ClientOptions};
 use odradek_wire::messages::{
     FindCoordinatorRequest, MetadataRequest, MetadataRequestTopic, MetadataResponse, RequestEffect,
 };
-use odradek_wire::{ApiKey, ErrorCode, Request, Text};
+use odradek_wire::{ApiKey, ErrorCode, Request, Text, via};
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
@@ -314,7 +314,8 @@ impl Client {
                 Ok(route) => {
                     let address = route.address.clone();
                     awaited.insert(broker, address.clone());
-                    calls.spawn(async move { (broker, address, route.call(limit, |_| request.clone()).await) });
+                    let call = async move { (broker, address, route.call(limit, |_| request.clone()).await) };
+                    calls.spawn(via::scope(via::current(), call));
                 }
                 Err(error) => drop(responses.insert(broker, Err(error))),
             }

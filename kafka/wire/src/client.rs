@@ -299,6 +299,7 @@ impl Connection {
             version,
             correlation_id: self.next_correlation_id,
             client_id: Some(self.options.client_id.clone()),
+            via: crate::via::current(),
         };
         let segments = frame::encode_request(&header, request)?;
         self.next_correlation_id = self.next_correlation_id.wrapping_add(1);

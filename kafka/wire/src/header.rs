@@ -6,6 +6,9 @@ use crate::encode::{EncodeError, Encoder};
 use crate::messages::ApiKey;
 use crate::text::Text;
 
+/// The tag of [`RequestHeader::via`]. Kafka counts its own tags from 0, and skips unknown ones.
+const VIA_TAG: u32 = 10_000;
+
 /// Header of a request (RequestHeader.json, versions 1 and 2).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RequestHeader {
@@ -16,6 +19,9 @@ pub struct RequestHeader {
     /// Id chosen by the client, returned in the response.
     pub correlation_id: i32,
     pub client_id: Option<Text>,
+    /// For whom the client says that it acts, for the audit log: the address of a browser, or a resource in Kubernetes. Only
+    /// Odradek knows this field, and only the headers of flexible versions can carry it.
+    pub via: Option<Text>,
 }
 
 impl RequestHeader {
@@ -35,10 +41,18 @@ impl RequestHeader {
             Some(length) => Some(decoder.read_text(length)?),
             None => None,
         };
+        let mut via = None;
         if key.is_flexible(version) {
-            decoder.skip_tagged_fields()?;
+            // Each field has at least two bytes, so a malicious count fails at the end of the frame.
+            for _ in 0..decoder.read_unsigned_varint()? {
+                let field = decoder.begin_tagged_field()?;
+                if field.tag == VIA_TAG {
+                    via = Text::from_utf8(decoder.read_slice(decoder.left())?).ok();
+                }
+                decoder.end_tagged_field(&field, false)?;
+            }
         }
-        Ok(Self { key, version, correlation_id, client_id })
+        Ok(Self { key, version, correlation_id, client_id, via })
     }
 
     /// Encodes the header, in the version that belongs to the API key and version.
@@ -55,7 +69,13 @@ impl RequestHeader {
             encoder.put_slice(client_id.as_bytes());
         }
         if self.key.is_flexible(self.version) {
-            encoder.put_unsigned_varint(0);
+            encoder.put_unsigned_varint(self.via.is_some().into());
+            if let Some(via) = &self.via {
+                encoder.put_tagged_field(VIA_TAG, |field| {
+                    field.put_slice(via.as_bytes());
+                    Ok(())
+                })?;
+            }
         }
         Ok(())
     }

@@ -29,6 +29,7 @@ pub mod private;
 mod records;
 pub mod requests;
 mod text;
+pub mod via;
 
 pub use decode::{DecodeError, Decoder};
 pub use encode::{EncodeError, Encoder};

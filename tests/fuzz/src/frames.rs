@@ -21,7 +21,7 @@ pub fn check(input: &mut Unstructured<'_>) -> Result<()> {
     match kind {
         0 => request(rest(input)?),
         1 => {
-            let header = RequestHeader { key, version, correlation_id: 1, client_id: Some("client".into()) };
+            let header = RequestHeader { key, version, correlation_id: 1, client_id: Some("client".into()), via: None };
             let body = AnyRequest::generate(&mut source, key, version);
             let frame = encode(|encoder| header.encode(encoder).and_then(|()| body.encode(encoder, version)));
             request(edited(input, &frame.expect("a generated request fits its version"))?);

@@ -189,5 +189,6 @@ fn header<R: Request>(version: i16) -> RequestHeader {
         version,
         correlation_id: CORRELATION_ID,
         client_id: Some(Text::from_static("isolation")),
+        via: None,
     }
 }

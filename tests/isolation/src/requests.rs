@@ -148,7 +148,7 @@ impl Content {
     fn frame(&self, key: ApiKey, size: usize) -> Result<Vec<u8>> {
         let request = (self.build)(&FrameSpace::new(key, self.version, size));
         let client_id = Some(Text::from_static("attacker"));
-        let header = RequestHeader { key, version: self.version, correlation_id: 1, client_id };
+        let header = RequestHeader { key, version: self.version, correlation_id: 1, client_id, via: None };
         let mut encoder = Encoder::framed();
         header.encode(&mut encoder)?;
         request.encode(&mut encoder, self.version)?;

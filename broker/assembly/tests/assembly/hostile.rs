@@ -141,6 +141,7 @@ async fn acks_0_gets_no_response_and_a_failure_closes_the_connection() {
         version: crate::support::BY_NAME,
         correlation_id: 5,
         client_id: None,
+        via: None,
     };
     header.encode(&mut encoder).unwrap();
     odradek_wire::Message::encode(&request, &mut encoder, crate::support::BY_NAME).unwrap();

@@ -22,7 +22,7 @@ use tokio::time::timeout;
 
 fn framed<R: Request>(request: &R, version: i16, correlation_id: i32) -> Vec<u8> {
     let mut encoder = Encoder::framed();
-    let header = RequestHeader { key: R::KEY, version, correlation_id, client_id: Some("test".into()) };
+    let header = RequestHeader { key: R::KEY, version, correlation_id, client_id: Some("test".into()), via: None };
     header.encode(&mut encoder).unwrap();
     request.encode(&mut encoder, version).unwrap();
     encoder.finish().unwrap().concat()

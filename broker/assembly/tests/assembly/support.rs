@@ -135,7 +135,7 @@ pub(crate) const BY_NAME: i16 = 12;
 
 /// A request as it is sent, for tests that send several at once.
 pub(crate) fn frame_of<R: Request>(request: &R, version: i16) -> Vec<u8> {
-    let header = RequestHeader { key: R::KEY, version, correlation_id: 7, client_id: None };
+    let header = RequestHeader { key: R::KEY, version, correlation_id: 7, client_id: None, via: None };
     frame::encode_request(&header, request).unwrap().concat()
 }
 

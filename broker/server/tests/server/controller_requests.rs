@@ -231,6 +231,7 @@ async fn forwarded_requests_keep_their_order_only_within_a_connection() {
             version: 7,
             correlation_id,
             client_id: None,
+            via: None,
         };
         odradek_wire::frame::encode_request(&header, &request(name)).unwrap().concat()
     };

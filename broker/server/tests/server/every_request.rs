@@ -201,7 +201,7 @@ async fn exchange(
 ) -> (AnyRequest, Vec<u8>, Option<Vec<u8>>) {
     let request = AnyRequest::generate(source, key, version);
     let mut encoder = Encoder::new();
-    RequestHeader { key, version, correlation_id: 1, client_id: None }.encode(&mut encoder).unwrap();
+    RequestHeader { key, version, correlation_id: 1, client_id: None, via: None }.encode(&mut encoder).unwrap();
     request.encode(&mut encoder, version).unwrap();
     let frame = encoder.finish_contiguous().unwrap();
     let started = Dispatcher::new(Arc::clone(&cluster.broker)).start(frame.clone(), client);

@@ -50,7 +50,8 @@ impl Service for Measured {
 
 fn produce_frame() -> Vec<u8> {
     let request = produce_by_name(batch_of(BatchOptions::default(), &vec![7; RECORD_BYTES]), -1);
-    let header = RequestHeader { key: ApiKey::Produce, version: BY_NAME, correlation_id: 1, client_id: None };
+    let header =
+        RequestHeader { key: ApiKey::Produce, version: BY_NAME, correlation_id: 1, client_id: None, via: None };
     frame::encode_request(&header, &request).unwrap().concat()
 }
 

@@ -331,7 +331,7 @@ pub(crate) fn start_from<R: Request>(
     version: i16,
     peer: &ConnectionContext,
 ) -> StartedRequest {
-    let header = RequestHeader { key: R::KEY, version, correlation_id: 1, client_id: None };
+    let header = RequestHeader { key: R::KEY, version, correlation_id: 1, client_id: None, via: None };
     let mut bytes = Bytes::from(frame::encode_request(&header, request).unwrap().concat());
     bytes.advance(frame::SIZE_LENGTH);
     Dispatcher::new(Arc::clone(broker)).start(bytes, peer)

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use odradek_wire::Request;
 use odradek_wire::messages::MetadataRequest;
+use odradek_wire::via;
 use tokio::task::JoinSet;
 
 use super::{Client, within};
@@ -74,11 +75,11 @@ impl Client {
         let (mut responses, mut calls) = (BTreeMap::new(), JoinSet::new());
         for (broker, request) in requests {
             match self.route(broker) {
-                Ok(route) => drop(calls.spawn(async move {
+                Ok(route) => drop(calls.spawn(via::scope(via::current(), async move {
                     let address = route.address.clone();
                     let outcome = within(limit, address.clone(), route.call(limit, |_| request.clone())).await;
                     (broker, address, outcome)
-                })),
+                }))),
                 Err(error) => drop(responses.insert(broker, Err(error))),
             }
         }

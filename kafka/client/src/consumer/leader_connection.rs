@@ -86,7 +86,7 @@ impl LeaderConnection {
             return Err(Error::Unreachable { address, cause: ClientError::Closed });
         };
         let client_id = Some(ClientOptions::default().client_id);
-        let header = RequestHeader { key: ApiKey::Fetch, version, correlation_id: 0, client_id };
+        let header = RequestHeader { key: ApiKey::Fetch, version, correlation_id: 0, client_id, via: None };
         Ok(Self { broker, address, stream, retires, header })
     }
 

@@ -30,6 +30,12 @@ pub struct SaslAuthenticateResponse {
     /// Time in milliseconds until the client must authenticate again; 0 is never.
     #[wire(versions = "1+", ignorable)]
     pub session_lifetime_ms: i64,
+    /// Only from Odradek: the principal of a client that has logged in with a token, such as `User:alice`. Empty otherwise.
+    #[wire(versions = "2+", tag = 10000, tagged = "2+", ignorable)]
+    pub principal: Text,
+    /// Only from Odradek: the groups of that principal, without `Group:`.
+    #[wire(versions = "2+", tag = 10001, tagged = "2+", ignorable)]
+    pub groups: Vec<Text>,
 }
 
 /// Without the token.

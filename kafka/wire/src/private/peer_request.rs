@@ -50,7 +50,13 @@ impl<R: Request> PeerRequest for R {
     const KAFKA_API: Option<ApiKey> = Some(R::KEY);
 
     fn encode_frame(&self, version: i16, correlation_id: i32, client_id: &Text) -> Result<Vec<Bytes>, EncodeError> {
-        let header = RequestHeader { key: R::KEY, version, correlation_id, client_id: Some(client_id.clone()) };
+        let header = RequestHeader {
+            key: R::KEY,
+            version,
+            correlation_id,
+            client_id: Some(client_id.clone()),
+            via: crate::via::current(),
+        };
         frame::encode_request(&header, self)
     }
 

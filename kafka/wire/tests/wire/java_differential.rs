@@ -156,7 +156,8 @@ fn versions_and_headers_match_kafka() {
         let expected = format!("{} {}", key.min_version(), key.max_version());
         assert_eq!(peer.ask(&format!("versions {}", key.code())), expected, "{}", key.name());
         for version in versions(key) {
-            let header = RequestHeader { key, version, correlation_id: 7, client_id: Some(Text::from_static("me")) };
+            let header =
+                RequestHeader { key, version, correlation_id: 7, client_id: Some(Text::from_static("me")), via: None };
             let mut encoder = Encoder::new();
             header.encode(&mut encoder).expect("encodes");
             // API key, version, correlation id, length of the client id; tagged fields need one more byte.

@@ -45,7 +45,8 @@ fn every_request_header_round_trips() {
         // Including an unsupported version: the server must be able to respond to ApiVersions.
         for version in key.min_version()..=key.max_version() + 1 {
             for client_id in [None, Some(Text::from_static("")), Some(Text::from_static("someone"))] {
-                let header = RequestHeader { key, version, correlation_id: -7, client_id };
+                let via = client_id.clone().filter(|_| key.is_flexible(version));
+                let header = RequestHeader { key, version, correlation_id: -7, client_id, via };
                 let mut encoder = Encoder::new();
                 header.encode(&mut encoder).expect("encodes");
                 let mut decoder = Decoder::new(encoder.finish_contiguous().expect("is short"));
@@ -69,6 +70,7 @@ fn encodings_match_fixed_bytes() {
         version: 1,
         correlation_id: 5,
         client_id: Some(Text::from_static("ab")),
+        via: None,
     };
     let frame = frame::encode_request(&header, &ListOffsetsRequest { replica_id: -1, ..Default::default() });
     let frame = frame.expect("encodes").concat();

@@ -85,7 +85,7 @@ impl Broker {
     pub(super) async fn exchange(&mut self, request: &AnyRequest, version: i16) -> Option<AnyResponse> {
         let key = request.key();
         let mut encoder = Encoder::framed();
-        RequestHeader { key, version, correlation_id: 1, client_id: None }.encode(&mut encoder).ok()?;
+        RequestHeader { key, version, correlation_id: 1, client_id: None, via: None }.encode(&mut encoder).ok()?;
         // A version may be too old for the value of a field.
         request.encode(&mut encoder, version).ok()?;
         let mut stream = match self.stream.take() {

@@ -148,6 +148,7 @@ fn encode(client_id: &str, missing: &[InternalTopic]) -> Option<Bytes> {
         version: VERSION,
         correlation_id: 0,
         client_id: Some(client_id.into()),
+        via: None,
     };
     Some(Bytes::from(frame::encode_request(&header, &request).ok()?.concat()).slice(frame::SIZE_LENGTH..))
 }

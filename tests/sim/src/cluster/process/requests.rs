@@ -214,7 +214,7 @@ impl Connection {
 
     /// Drops the request when its connection ends, as the loop of a real connection does.
     async fn call_until_closed<Q: Message, R: Message>(&self, key: ApiKey, body: Q) -> Option<R> {
-        let header = RequestHeader { key, version: Q::MAX_VERSION, correlation_id: 0, client_id: None };
+        let header = RequestHeader { key, version: Q::MAX_VERSION, correlation_id: 0, client_id: None, via: None };
         let request = frame::join(frame::encode_request(&header, &body).expect("a valid request"));
         let response = tokio::select! {
             biased;
