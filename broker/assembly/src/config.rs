@@ -32,7 +32,10 @@
 //!       issuer: https://login.example.com
 //!       audience: [kafka]
 //!       clockSkewSeconds: 30             # optional
-//!       subjectClaim: sub                # optional; the claim with the user's name
+//!       userNameClaim: email             # optional; a name, or a path such as [user].[name]; default: sub
+//!       fallbackUserNameClaim: client_id # optional; for tokens without the first claim
+//!       groupsClaim: groups              # optional; ACLs for Group:NAME then apply to the members
+//!       userNamePrefix: "id:"            # optional; likewise fallbackUserNamePrefix and groupsPrefix
 //! - name: PRIVATE                        # for the brokers of the cluster
 //!   bind: "0.0.0.0:9090"
 //!   advertised: "c-0.ns.svc:9090"

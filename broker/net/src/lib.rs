@@ -48,7 +48,9 @@ use eviction::Eviction;
 use fair_queue::ConnectionWork;
 use joined_writes::JoinedWrites;
 use odradek_model::{Account, Principal};
+use odradek_security::sasl::TokenIdentity;
 use odradek_wire::RequestEffect;
+use parking_lot::Mutex;
 use tokio_util::sync::CancellationToken;
 
 pub use flow::Flow;
@@ -84,6 +86,22 @@ pub fn shortened_name(name: &str) -> String {
     name[..name.floor_char_boundary(MAX_NAME_BYTES)].to_owned()
 }
 
+/// What the newest token of a connection says about its client. Clones follow each reauthentication.
+#[derive(Debug, Clone, Default)]
+pub struct CurrentToken(Arc<Mutex<Option<Arc<TokenIdentity>>>>);
+
+impl CurrentToken {
+    /// `None` if the client has not logged in with a token.
+    pub fn get(&self) -> Option<Arc<TokenIdentity>> {
+        self.0.lock().clone()
+    }
+
+    /// Replaces the groups and the other claims of the previous token.
+    pub fn set(&self, identity: TokenIdentity) {
+        *self.0.lock() = Some(Arc::new(identity));
+    }
+}
+
 /// The connection of a request.
 #[derive(Debug, Clone)]
 pub struct ConnectionContext {
@@ -97,6 +115,8 @@ pub struct ConnectionContext {
     pub auth: Arc<PeerAuth>,
     /// The SASL state, if the listener requires SASL.
     pub sasl: Option<Arc<SaslSession>>,
+    /// The client's groups, among other claims.
+    pub token: CurrentToken,
     /// Whether the client has to prove the cluster secret, unless it is the operator. Only on the private listener.
     pub requires_cluster_secret: bool,
     /// Set when the client exceeds a quota.
@@ -134,6 +154,7 @@ impl ConnectionContext {
             stopping,
             auth: Arc::default(),
             sasl: None,
+            token: CurrentToken::default(),
             requires_cluster_secret: false,
             throttle: Arc::default(),
             eviction: Arc::default(),

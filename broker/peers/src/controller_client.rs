@@ -222,11 +222,16 @@ impl ControllerClient {
         request: Bytes,
         deadline: Duration,
     ) -> Result<Forwarded, ControllerClientError> {
+        let token = peer.token.get().unwrap_or_default();
         let envelope = EnvelopeRequest {
             principal: peer.principal().to_string().into(),
             listener: Text::from(&*peer.listener),
             client_address: Text::from(peer.address.to_string()),
             request: Some(request),
+            groups: token.groups.iter().map(Text::from).collect(),
+            token_subject: token.subject.as_deref().map(Text::from),
+            token_id: token.id.as_deref().map(Text::from),
+            pod: token.pod.as_deref().map(Text::from),
         };
         let until = Instant::now() + deadline;
         let late = || ControllerClientError::NotExecuted("too many forwarded requests".to_owned());

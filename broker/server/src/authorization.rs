@@ -14,8 +14,9 @@ use std::sync::{Arc, Weak};
 use odradek_groups::{Requester, TopicPermissions};
 use odradek_metadata::Image;
 use odradek_model::{Principal, TopicId};
-use odradek_net::ConnectionContext;
+use odradek_net::{ConnectionContext, CurrentToken};
 use odradek_security::acl::{AclIndex, Action, AuthorizerSettings, CLUSTER_NAME, Operation, ResourceType};
+use odradek_security::sasl::TokenIdentity;
 use odradek_wire::{ErrorCode, Request};
 use uuid::Uuid;
 
@@ -32,6 +33,19 @@ struct Client {
     /// All decisions about a request have the same ACLs.
     image: Arc<Image>,
     connection: ConnectionContext,
+    /// All decisions about a request have the same groups.
+    token: Option<Arc<TokenIdentity>>,
+}
+
+impl Client {
+    fn action<'a>(&'a self, operation: Operation, resource: ResourceType, name: &'a str) -> Action<'a> {
+        let (principal, host) = (self.connection.principal(), self.connection.address.ip());
+        Action { principal, groups: groups_of(self.token.as_deref()), host, operation, resource, name }
+    }
+}
+
+fn groups_of(token: Option<&TokenIdentity>) -> &[String] {
+    token.map_or(&[], |token| &token.groups)
 }
 
 impl Access {
@@ -43,7 +57,7 @@ impl Access {
             return Self(None);
         }
         let (broker, image, connection) = (Arc::clone(broker), broker.image(), connection.clone());
-        Self(Some(Arc::new(Client { broker, image, connection })))
+        Self(Some(Arc::new(Client { broker, image, token: connection.token.get(), connection })))
     }
 
     /// Whether everything is allowed.
@@ -84,8 +98,7 @@ impl Access {
     ) -> bool {
         let Some(client) = &self.0 else { return true };
         let Some(settings) = client.broker.settings.authorizer() else { return true };
-        let (principal, host) = (client.connection.principal(), client.connection.address.ip());
-        rule(settings, client.image.acls(), &Action { principal, host, operation, resource, name })
+        rule(settings, client.image.acls(), &client.action(operation, resource, name))
     }
 
     /// Whether the operation is allowed. Denials are logged.
@@ -157,6 +170,7 @@ impl Access {
             Some(Client { broker, connection, .. }) => MemberAccess::Limited {
                 broker: Arc::downgrade(broker),
                 principal: connection.principal().clone(),
+                token: connection.token.clone(),
                 host: connection.address.ip(),
             },
         }))
@@ -184,19 +198,19 @@ impl Access {
     }
 }
 
-/// Unlike [`Access`], it follows changes of ACLs, and keeps no broker, image or connection in memory.
+/// Unlike [`Access`], it follows changes of ACLs and of groups, and keeps no broker, image or connection in memory.
 #[derive(Debug)]
 enum MemberAccess {
     Unlimited,
-    Limited { broker: Weak<Broker>, principal: Principal, host: IpAddr },
+    Limited { broker: Weak<Broker>, principal: Principal, token: CurrentToken, host: IpAddr },
 }
 
 impl TopicPermissions for MemberAccess {
     fn may_describe(&self, name: &str) -> bool {
-        let Self::Limited { broker, principal, host } = self else { return true };
+        let Self::Limited { broker, principal, token, host } = self else { return true };
         let Some(broker) = broker.upgrade() else { return false };
-        let action =
-            Action { principal, host: *host, operation: Operation::Describe, resource: ResourceType::Topic, name };
+        let (token, operation, resource) = (token.get(), Operation::Describe, ResourceType::Topic);
+        let action = Action { principal, groups: groups_of(token.as_deref()), host: *host, operation, resource, name };
         broker.settings.authorizer().is_none_or(|settings| settings.allows(broker.image().acls(), &action))
     }
 }

@@ -18,4 +18,8 @@ pub enum PlantedBug {
     AcknowledgedBeforeApplied,
     /// Retention and compaction trust the broker's own metadata, however old it is.
     DeletesWithoutCatchingUp,
+    /// The controller decides about a forwarded request without the groups of its client.
+    EnvelopeWithoutGroups,
+    /// A connection keeps the groups of its first token after a reauthentication.
+    OldGroupsKept,
 }

@@ -110,7 +110,8 @@ fn decide(acls: &[&Acl], principal: &str, resources: Resources<'_>) -> Vec<Acces
         }
         let allows = |acls: &AclIndex, operation: &Operation| {
             let (operation, resource) = (operation.rule(), resource_type.rule());
-            let action = Action { principal: &parsed, host: address, operation, resource, name: CLUSTER_NAME };
+            let action =
+                Action { principal: &parsed, groups: &[], host: address, operation, resource, name: CLUSTER_NAME };
             AuthorizerSettings::default().allows(acls, &action)
         };
         let operations = || resource_type.operations().into_iter();

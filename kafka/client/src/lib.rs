@@ -56,7 +56,7 @@ pub use offsets::Position;
 pub use partition_client::PartitionClient;
 pub use partitioner::partition_of;
 pub use producer::{Acks, Delivery, NewRecord, PlantedBug, Producer, ProducerOptions, Write, WriteError, Written};
-pub use sasl::Sasl;
+pub use sasl::{LoginIdentity, Sasl};
 pub use security_failure::SecurityFailure;
 pub use share_consumer::{AcknowledgeError, Demand, Job, Jobs, Receipt, RetainBatches, ShareConsumer, ShareOptions};
 pub use tls::{InvalidTls, Tls};

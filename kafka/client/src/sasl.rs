@@ -15,6 +15,7 @@ use odradek_security::sasl::{SaslMechanism, ScramMechanism};
 use odradek_wire::client::{ClientError, Connection};
 use odradek_wire::messages::{SaslAuthenticateRequest, SaslAuthenticateResponse, SaslHandshakeRequest};
 use odradek_wire::{ErrorCode, Text};
+use parking_lot::Mutex;
 
 use crate::oauth::{TokenError, TokenSource};
 use crate::security_failure::SecurityFailure;
@@ -27,6 +28,16 @@ pub struct Sasl(Arc<State>);
 struct State {
     proof: Proof,
     is_refused: AtomicBool,
+    identity: Mutex<Option<LoginIdentity>>,
+}
+
+/// Who a broker takes a token's user for. Only the broker knows which claims count.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct LoginIdentity {
+    /// Such as `User:alice@example.com`.
+    pub principal: String,
+    /// Sorted, and without `Group:`.
+    pub groups: Vec<String>,
 }
 
 enum Proof {
@@ -63,7 +74,7 @@ impl From<SecurityFailure> for ConnectError {
 
 impl Sasl {
     fn new(proof: Proof) -> Self {
-        Self(Arc::new(State { proof, is_refused: AtomicBool::new(false) }))
+        Self(Arc::new(State { proof, is_refused: AtomicBool::new(false), identity: Mutex::default() }))
     }
 
     /// SCRAM (RFC 5802). The first connection derives the keys from the password, on a blocking thread.
@@ -102,6 +113,12 @@ impl Sasl {
             Proof::Scram(Scram { user, .. }) | Proof::Plain { user, .. } => Some(user),
             Proof::Token { .. } => None,
         }
+    }
+
+    /// What the broker of the last login with a token has said about it. `None` before that login, for a password, and for other
+    /// brokers than Odradek's.
+    pub fn identity(&self) -> Option<LoginIdentity> {
+        self.0.identity.lock().clone()
     }
 
     /// With SCRAM, drops the password, also in all clones. Further connections use the client key and the server key of
@@ -202,6 +219,10 @@ impl Exchange<'_> {
                 last
             }
         };
+        if !last.principal.is_empty() {
+            let groups = last.groups.iter().map(ToString::to_string).collect();
+            *self.sasl.0.identity.lock() = Some(LoginIdentity { principal: last.principal.to_string(), groups });
+        }
         Ok(u64::try_from(last.session_lifetime_ms).ok().filter(|ms| *ms > 0).map(Duration::from_millis))
     }
 

@@ -9,7 +9,7 @@ use thiserror::Error;
 /// The identity that a client has authenticated with, e.g. `User:alice`.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct Principal {
-    /// The kind. Clients are users, so ACLs for other kinds match no client.
+    /// The kind. Clients are users.
     pub kind: String,
     pub name: String,
 }

@@ -7,7 +7,9 @@ mod filter;
 mod host;
 mod index;
 
-pub use authorizer::{Action, AuthorizerSettings};
+use std::fmt;
+
+pub use authorizer::{Action, AuthorizerSettings, Decision};
 pub use filter::{AclFilter, PatternFilter};
 pub use index::AclIndex;
 use thiserror::Error;
@@ -112,6 +114,9 @@ with_ids! {
 /// The name of the cluster as a resource (`Resource.CLUSTER_NAME`).
 pub const CLUSTER_NAME: &str = "kafka-cluster";
 
+/// The kind of the principals that stand for the groups in tokens. Kafka stores ACLs for them, but never applies these.
+pub const GROUP_KIND: &str = "Group";
+
 /// Matches every resource, host, or (as `User:*`) principal.
 pub const WILDCARD: &str = "*";
 
@@ -122,12 +127,20 @@ pub struct Acl {
     pub pattern: PatternType,
     /// The resource's name or prefix, or [`WILDCARD`].
     pub name: String,
-    /// `User:name`, or `User:*` for everybody. Compared as text.
+    /// `User:name`, `User:*` for everybody, or `Group:name` for the users whose tokens list that group. Compared as text.
     pub principal: String,
     /// The client's IP address, its network such as `10.1.0.0/16`, or [`WILDCARD`]. A host name matches no client.
     pub host: String,
     pub operation: Operation,
     pub permission: Permission,
+}
+
+/// One line for people, such as `Allow Read on Prefixed Topic "pay." for Group:payments from *`.
+impl fmt::Display for Acl {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { resource, pattern, name, principal, host, operation, permission } = self;
+        write!(f, "{permission:?} {operation:?} on {pattern:?} {resource:?} {name:?} for {principal} from {host}")
+    }
 }
 
 /// Maximum length of a name, principal or host, as in old versions of Kafka's requests.

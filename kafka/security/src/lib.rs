@@ -9,6 +9,7 @@ pub mod acl;
 mod certificate;
 mod cidr;
 pub mod jks;
+pub mod planted;
 pub mod principal_mapping;
 pub mod quota;
 pub mod sasl;

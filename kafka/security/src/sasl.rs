@@ -7,12 +7,14 @@ mod oauthbearer;
 mod passwords;
 mod plain;
 mod scram;
+mod token_claims;
 mod token_verifier;
 
 pub use credentials::{
     InvalidCredential, MAX_ITERATIONS, MAX_USER_NAME_CHARS, MIN_ITERATIONS, ScramCredential, ScramMechanism,
 };
 pub use passwords::{PasswordChecker, ScramCredentials, salt_like_kafka};
+pub use token_claims::{ClaimPath, Claims, IdentityClaims, InvalidClaimPath, MAX_GROUPS, PrefixedClaim, TokenIdentity};
 pub use token_verifier::{InvalidTokenKeys, InvalidTokenSettings, TokenSettings, TokenVerifier};
 
 use std::fmt;
@@ -72,6 +74,8 @@ pub enum SaslStep {
         principal: Principal,
         /// When the proof expires, in milliseconds since 1970; `None` is never.
         expires_at_ms: Option<i64>,
+        /// What the client's token says about it. `None` for a password.
+        token: Option<TokenIdentity>,
     },
     /// The client has not proved its identity. All further tokens are refused too.
     Refused {
@@ -87,6 +91,7 @@ pub struct SaslExchange {
     mechanism: SaslMechanism,
     nonce: [u8; 24],
     state: State,
+    claimed_user: Option<String>,
 }
 
 enum State {
@@ -103,7 +108,17 @@ enum State {
 impl SaslExchange {
     /// Starts an attempt. The nonce must be random, and never used before.
     pub fn new(mechanism: SaslMechanism, nonce: [u8; 24]) -> Self {
-        Self { mechanism, nonce, state: State::New }
+        Self { mechanism, nonce, state: State::New, claimed_user: None }
+    }
+
+    /// The name that the client has sent with a password. Unless a user has this name, it may be a password itself.
+    pub fn claimed_user(&self) -> Option<&str> {
+        self.claimed_user.as_deref()
+    }
+
+    /// Whether the last step has told the client that its OAuth token is invalid. The client need not confirm that.
+    pub fn has_refused_token(&self) -> bool {
+        matches!(self.state, State::TokenRefused(_))
     }
 
     /// Answers a token of the client if that takes microseconds: all of SCRAM, and passwords that have been correct
@@ -138,7 +153,10 @@ impl SaslExchange {
             State::New => match self.mechanism {
                 SaslMechanism::ScramSha256 => self.challenge(ScramMechanism::Sha256, token, users),
                 SaslMechanism::ScramSha512 => self.challenge(ScramMechanism::Sha512, token, users),
-                SaslMechanism::Plain => authenticated(plain::authenticate(token, users).map(|user| (user, Vec::new()))),
+                SaslMechanism::Plain => {
+                    self.claimed_user = plain::user(token);
+                    authenticated(plain::authenticate(token, users).map(|user| (user, Vec::new())))
+                }
                 SaslMechanism::OAuthBearer => self.verify_token(token, tokens, now_ms),
             },
             State::ScramChallenged(challenge) => authenticated(challenge.verify(token)),
@@ -151,6 +169,7 @@ impl SaslExchange {
         match ScramChallenge::new(mechanism, token, &BASE64.encode(self.nonce), users) {
             Ok(challenge) => {
                 let message = challenge.message().to_owned();
+                self.claimed_user = Some(challenge.user().to_owned());
                 self.state = State::ScramChallenged(Box::new(challenge));
                 SaslStep::Continue(message.into_bytes())
             }
@@ -167,14 +186,15 @@ impl SaslExchange {
             Err(reason) => return refused(reason),
         };
         match tokens.verify(&response.token, now_ms) {
-            Ok(verified) if response.authorization_id.as_ref().is_none_or(|id| *id == verified.subject) => {
+            Ok(verified) if response.authorization_id.as_ref().is_none_or(|id| verified.is_known_as(id)) => {
                 SaslStep::Authenticated {
                     response: Vec::new(),
-                    principal: Principal::user(verified.subject),
+                    principal: Principal::user(verified.user),
                     expires_at_ms: Some(verified.expires_at_ms),
+                    token: Some(verified.identity),
                 }
             }
-            Ok(verified) => refused(format!("the client asked for another identity than {:?}", verified.subject)),
+            Ok(verified) => refused(format!("the client asked for another identity than {:?}", verified.user)),
             Err(reason) => {
                 self.state = State::TokenRefused(reason);
                 SaslStep::Continue(oauthbearer::INVALID_TOKEN.to_vec())
@@ -187,7 +207,7 @@ impl SaslExchange {
 fn authenticated(result: Result<(String, Vec<u8>), String>) -> SaslStep {
     match result {
         Ok((user, response)) => {
-            SaslStep::Authenticated { response, principal: Principal::user(user), expires_at_ms: None }
+            SaslStep::Authenticated { response, principal: Principal::user(user), expires_at_ms: None, token: None }
         }
         Err(reason) => refused(reason),
     }

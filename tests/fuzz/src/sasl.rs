@@ -7,8 +7,8 @@ use std::sync::LazyLock;
 use arbitrary::{Result, Unstructured};
 use odradek_security::principal_mapping::PrincipalMapping;
 use odradek_security::sasl::{
-    MIN_ITERATIONS, PasswordChecker, SaslExchange, SaslMechanism, SaslStep, ScramCredential, ScramCredentials,
-    ScramMechanism, TokenSettings, TokenVerifier,
+    Claims, IdentityClaims, MAX_GROUPS, MIN_ITERATIONS, PasswordChecker, PrefixedClaim, SaslExchange, SaslMechanism,
+    SaslStep, ScramCredential, ScramCredentials, ScramMechanism, TokenSettings, TokenVerifier,
 };
 use odradek_security::{Certificate, NormalizedCertificate};
 
@@ -61,6 +61,7 @@ impl ScramCredentials for Users {
 pub fn check(input: &mut Unstructured<'_>) -> Result<()> {
     match input.int_in_range(0..=5)? {
         0 => certificate(input),
+        5 => claims(input),
         1 => {
             let mut key_set = KEY_SET.as_bytes().to_vec();
             edit(input, &mut key_set)?;
@@ -69,6 +70,27 @@ pub fn check(input: &mut Unstructured<'_>) -> Result<()> {
         }
         _ => exchange(input),
     }
+}
+
+/// A provider signs the claims, but a person may be able to edit some of them.
+fn claims(input: &mut Unstructured<'_>) -> Result<()> {
+    let mut text =
+        br#"{"sub":"s","email":"a@b","email_verified":true,"access":{"roles":["b","a"]},"kubernetes.io":{"pod":{}}}"#
+            .to_vec();
+    let mut path = b"['access'].[roles]".to_vec();
+    edit(input, &mut text)?;
+    edit(input, &mut path)?;
+    let claim = |path: &str| Some(PrefixedClaim { path: path.parse().ok()?, prefix: String::new() });
+    let (Ok(claims), Some(user_name)) = (serde_json::from_slice::<Claims>(&text), claim("email")) else {
+        return Ok(());
+    };
+    let settings =
+        IdentityClaims { user_name, fallback_user_name: claim("sub"), groups: claim(&String::from_utf8_lossy(&path)) };
+    if let Ok((name, identity)) = settings.identify(&claims) {
+        assert!(!["", "*", "ANONYMOUS"].contains(&name.trim()), "{name:?}");
+        assert!(identity.groups.len() <= MAX_GROUPS && identity.groups.is_sorted_by(|a, b| a < b), "{identity:?}");
+    }
+    Ok(())
 }
 
 fn verifier() -> TokenVerifier {

@@ -9,7 +9,7 @@ use odradek_net::tls::ClientAuth;
 use odradek_net::token_keys::Uri;
 use odradek_peers::PRIVATE_LISTENER;
 use odradek_security::principal_mapping::PrincipalMapping;
-use odradek_security::sasl::{SaslMechanism, TokenSettings};
+use odradek_security::sasl::{IdentityClaims, PrefixedClaim, SaslMechanism, TokenSettings};
 use serde::Deserialize;
 
 use super::{ConfigError, address, host_and_port, invalid};
@@ -147,7 +147,13 @@ struct FileOAuthBearer {
     issuer: String,
     audience: Vec<String>,
     clock_skew_seconds: Option<u32>,
-    subject_claim: Option<String>,
+    #[serde(alias = "subjectClaim")]
+    user_name_claim: Option<String>,
+    user_name_prefix: Option<String>,
+    fallback_user_name_claim: Option<String>,
+    fallback_user_name_prefix: Option<String>,
+    groups_claim: Option<String>,
+    groups_prefix: Option<String>,
 }
 
 /// Checks the listeners of the file.
@@ -287,12 +293,33 @@ impl FileOAuthBearer {
         } else {
             TokenKeySource::File(self.keys.into())
         };
+        let claim = |name: &str, path: Option<String>, prefix: Option<String>| match (path, prefix) {
+            (None, None) => Ok(None),
+            (None, Some(_)) => {
+                Err(invalid(&format!("{key}.{name}Prefix"), format!("has no effect without {name}Claim")))
+            }
+            (Some(path), prefix) => match path.parse() {
+                Ok(path) => Ok(Some(PrefixedClaim { path, prefix: prefix.unwrap_or_default() })),
+                Err(error) => Err(invalid(&format!("{key}.{name}Claim"), format!("{error}"))),
+            },
+        };
         let defaults = TokenSettings::default();
+        let user_name = self.user_name_claim.unwrap_or_else(|| defaults.identity.user_name.path.to_string());
+        let identity = IdentityClaims {
+            user_name: claim("userName", Some(user_name), self.user_name_prefix)?
+                .unwrap_or(defaults.identity.user_name),
+            fallback_user_name: claim(
+                "fallbackUserName",
+                self.fallback_user_name_claim,
+                self.fallback_user_name_prefix,
+            )?,
+            groups: claim("groups", self.groups_claim, self.groups_prefix)?,
+        };
         let settings = TokenSettings {
             expected_issuer: Some(self.issuer),
             expected_audience: self.audience,
             clock_skew_seconds: self.clock_skew_seconds.unwrap_or(defaults.clock_skew_seconds),
-            subject_claim: self.subject_claim.unwrap_or(defaults.subject_claim),
+            identity,
             ..TokenSettings::default()
         };
         Ok(TokenConfig { keys, settings })

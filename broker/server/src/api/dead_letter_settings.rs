@@ -38,8 +38,7 @@ impl Administrator {
         Self {
             client: context.client(),
             access: context.access.clone(),
-            author: (!context.access.is_unlimited())
-                .then(|| letter_author::encode(context.connection.principal(), context.connection.address.ip())),
+            author: (!context.access.is_unlimited()).then(|| letter_author::encode(context.connection)),
             quota: broker.client_quotas.administrator(context.connection, context.client_id()),
             deadline: Instant::now() + 2 * client::TIMEOUT,
         }

@@ -21,6 +21,7 @@ use tokio::time::{Instant, sleep_until};
 use super::{Dispatcher, ParsedRequest, ReplyTo, refused_request};
 use crate::broker::Broker;
 use crate::metrics::Metrics;
+use crate::planted::PlantedBug;
 
 /// Time until a refusal is answered, counted from the client's token (`connection.failed.authentication.delay.ms`). It
 /// limits the passwords that a connection can try, and hides how long the check took.
@@ -193,12 +194,13 @@ impl Attempt {
         };
         StartedRequest::Pending(Box::pin(async move {
             let (mechanism, metrics) = (self.mechanism.name(), Arc::clone(&broker.metrics));
+            let connection = self.connection.clone();
             match self.answer(broker, request.auth_bytes).await {
                 Answer::Token(token, lifetime) => {
                     let response = SaslAuthenticateResponse {
                         auth_bytes: token.into(),
                         session_lifetime_ms: lifetime.map_or(0, |lifetime| lifetime.as_millis() as i64),
-                        ..SaslAuthenticateResponse::default()
+                        ..identity_response(&connection)
                     };
                     ReplyTo::new(&header).encode(response.into(), &metrics)
                 }
@@ -251,10 +253,14 @@ impl Attempt {
                 *session.state() = SaslState::Exchange { mechanism, exchange, has_headers };
                 Answer::Token(token, None)
             }
-            SaslStep::Authenticated { response, principal, expires_at_ms } => {
+            SaslStep::Authenticated { response, principal, expires_at_ms, token } => {
                 if !connection.authenticate(principal) {
                     connection.set_refusal("the principal of a connection cannot change".to_owned());
                     return Answer::Refusal(None);
+                }
+                let keeps_groups = session.is_authenticated() && broker.platform.planted.has(PlantedBug::OldGroupsKept);
+                if let Some(token) = token.filter(|_| !keeps_groups) {
+                    connection.token.set(token);
                 }
                 let credential =
                     expires_at_ms.map(|end| Duration::from_millis(end.saturating_sub(now_ms).max(0) as u64));
@@ -268,6 +274,17 @@ impl Attempt {
             }
         }
     }
+}
+
+/// Tells Odradek's own clients who a token's user is, since only the broker knows which claims count. Other clients would only
+/// have to skip these fields.
+fn identity_response(connection: &ConnectionContext) -> SaslAuthenticateResponse {
+    let token = connection.token.get().filter(|_| connection.client_software().0 == "odradek");
+    token.map_or_else(SaslAuthenticateResponse::default, |token| SaslAuthenticateResponse {
+        principal: connection.principal().to_string().into(),
+        groups: token.groups.iter().map(Into::into).collect(),
+        ..SaslAuthenticateResponse::default()
+    })
 }
 
 /// Answers with a refusal after the delay, and closes the connection.

@@ -8,30 +8,46 @@ use std::net::IpAddr;
 
 use odradek_metadata::{BrokerSettings, DEAD_LETTER_AUTHORS, Image};
 use odradek_model::{DEAD_LETTER_TOPIC, Principal};
+use odradek_net::ConnectionContext;
 use odradek_security::acl::{Action, Operation, ResourceType};
 
-/// The value of one of the [`DEAD_LETTER_AUTHORS`] for a client.
-pub(crate) fn encode(principal: &Principal, host: IpAddr) -> String {
-    format!("{host} {principal}")
+struct Author {
+    principal: Principal,
+    /// The groups at the time of the change. The author has no token later.
+    groups: Vec<String>,
+    host: IpAddr,
 }
 
-fn decode(value: &str) -> Option<(Principal, IpAddr)> {
+/// The value of one of the [`DEAD_LETTER_AUTHORS`] for a client: its groups as a JSON array if it has any, its host and its
+/// principal.
+pub(crate) fn encode(client: &ConnectionContext) -> String {
+    let token = client.token.get().filter(|token| !token.groups.is_empty());
+    let groups = token.map(|token| serde_json::Value::from(token.groups.to_vec()).to_string()).unwrap_or_default();
+    format!("{groups}{} {}", client.address.ip(), client.principal())
+}
+
+fn decode(mut value: &str) -> Option<Author> {
+    let mut groups = Vec::new();
+    if value.starts_with('[') {
+        let mut values = serde_json::Deserializer::from_str(value).into_iter();
+        groups = values.next()?.ok()?;
+        value = &value[values.byte_offset()..];
+    }
     let (host, principal) = value.split_once(' ')?;
-    Some((principal.parse().ok()?, host.parse().ok()?))
+    Some(Author { principal: principal.parse().ok()?, groups, host: host.parse().ok()? })
 }
 
 /// Fails if an author may not read the topic `source`. The author's permissions on the dead letter topic do not matter: it could
 /// give them up until the letters are written, or read the letters with another account.
 pub(super) fn check(image: &Image, settings: &BrokerSettings, group: &str, source: &str) -> Result<(), String> {
     let Some((own, authorizer)) = image.group_settings(group).zip(settings.authorizer()) else { return Ok(()) };
-    let may_read = |author: &str| {
-        decode(author).is_some_and(|(principal, host)| {
-            let (operation, resource) = (Operation::Read, ResourceType::Topic);
-            authorizer.allows(image.acls(), &Action { principal: &principal, host, operation, resource, name: source })
-        })
+    let may_read = |Author { principal, groups, host }: &Author| {
+        let (operation, resource) = (Operation::Read, ResourceType::Topic);
+        authorizer.allows(image.acls(), &Action { principal, groups, host: *host, operation, resource, name: source })
     };
-    let mut authors = DEAD_LETTER_AUTHORS.into_iter().filter_map(|name| own.get(name));
-    let Some(author) = authors.find(|author| !may_read(author.as_str())) else { return Ok(()) };
+    let mut authors = DEAD_LETTER_AUTHORS.into_iter().filter_map(|name| own.get(name)).map(|value| decode(value));
+    let Some(author) = authors.find(|author| !author.as_ref().is_some_and(may_read)) else { return Ok(()) };
+    let author = author.map(|author| format!("{} {}", author.host, author.principal)).unwrap_or_default();
     Err(format!(
         "the client {author:?} has set up the group's dead letters, but may not read topic {source}; allow that, or set \
          {DEAD_LETTER_TOPIC} again with another account"

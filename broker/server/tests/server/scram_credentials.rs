@@ -92,8 +92,12 @@ async fn scram_credentials_are_altered_and_described() {
     let (image, passwords) = (cluster.image(), PasswordChecker::new(b"secret"));
     let users = ScramUsers { image: &image, passwords: &passwords };
     let authenticate = |token: &[u8]| SaslExchange::new(SaslMechanism::Plain, [0; 24]).respond(token, &users, None, 0);
-    let authenticated =
-        SaslStep::Authenticated { response: vec![], principal: Principal::user("bob"), expires_at_ms: None };
+    let authenticated = SaslStep::Authenticated {
+        response: vec![],
+        principal: Principal::user("bob"),
+        expires_at_ms: None,
+        token: None,
+    };
     assert_eq!(authenticate(b"\0bob\0secret"), authenticated);
     assert!(matches!(authenticate(b"\0bob\0wrong"), SaslStep::Refused { .. }));
 }

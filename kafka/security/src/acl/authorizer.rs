@@ -4,7 +4,9 @@
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 
-use super::{Acl, AclIndex, CLUSTER_NAME, Operation, PatternType, Permission, ResourceType, WILDCARD, host};
+use super::{
+    Acl, AclIndex, CLUSTER_NAME, GROUP_KIND, Operation, PatternType, Permission, ResourceType, WILDCARD, host,
+};
 use odradek_model::Principal;
 
 /// Rules beside the ACLs.
@@ -20,6 +22,8 @@ pub struct AuthorizerSettings {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Action<'a> {
     pub principal: &'a Principal,
+    /// The groups in the client's token, sorted.
+    pub groups: &'a [String],
     /// The client's address.
     pub host: IpAddr,
     /// Never [`Operation::All`].
@@ -29,26 +33,58 @@ pub struct Action<'a> {
     pub name: &'a str,
 }
 
+/// Whether an action is allowed, and why.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Decision<'a> {
+    SuperUser,
+    /// The first ACL that allows the action. No ACL denies it.
+    Allowed(&'a Acl),
+    /// The resource has no ACL, and `allow.everyone.if.no.acl.found` is set.
+    Unprotected,
+    /// The first ACL that denies the action.
+    Denied(&'a Acl),
+    /// No ACL allows the action.
+    NotAllowed,
+}
+
+impl Decision<'_> {
+    /// Whether the client may perform the action.
+    pub fn is_allowed(self) -> bool {
+        !matches!(self, Self::Denied(_) | Self::NotAllowed)
+    }
+}
+
 impl AuthorizerSettings {
-    /// Whether the action is allowed (`StandardAuthorizerData.authorize`). The cost depends only on the ACLs whose
-    /// pattern matches the resource, and on the length of its name.
+    /// Whether [`Self::decide`] allows the action.
     pub fn allows(&self, acls: &AclIndex, action: &Action<'_>) -> bool {
+        self.decide(acls, action).is_allowed()
+    }
+
+    /// Decides about an action (`StandardAuthorizerData.authorize`). An ACL applies if it names the user or one of its groups,
+    /// and any denial wins. The cost depends only on the ACLs whose pattern matches the resource, and on the length of its name.
+    pub fn decide<'a>(&self, acls: &'a AclIndex, action: &Action<'a>) -> Decision<'a> {
         debug_assert!(action.resource != ResourceType::Cluster || action.name == CLUSTER_NAME);
         if self.super_users.contains(action.principal) {
-            return true;
+            return Decision::SuperUser;
         }
-        let (mut has_acl, mut is_allowed) = (false, false);
+        let (mut has_acl, mut allowing) = (false, None);
         for acl in acls.of_resource(action.resource, action.name) {
             has_acl = true;
             match acl.permission {
-                Permission::Deny if covers(acl.operation, action.operation) && applies_to(acl, action) => return false,
-                Permission::Allow if !is_allowed && implies(acl.operation, action.operation) => {
-                    is_allowed = applies_to(acl, action);
+                Permission::Deny if covers(acl.operation, action.operation) && applies_to(acl, action) => {
+                    return Decision::Denied(acl);
+                }
+                Permission::Allow if allowing.is_none() && implies(acl.operation, action.operation) => {
+                    allowing = Some(acl).filter(|acl| applies_to(acl, action));
                 }
                 _ => {}
             }
         }
-        is_allowed || !has_acl && self.allow_without_acl
+        match allowing {
+            Some(acl) => Decision::Allowed(acl),
+            None if !has_acl && self.allow_without_acl => Decision::Unprotected,
+            None => Decision::NotAllowed,
+        }
     }
 
     /// Whether the action is allowed for at least one resource of its type, whatever its name
@@ -75,10 +111,13 @@ impl AuthorizerSettings {
     }
 }
 
-/// Whether the ACL is about this principal and host.
+/// Whether the ACL is about this principal or one of its groups, and about this host.
 fn applies_to(acl: &Acl, action: &Action<'_>) -> bool {
     let Principal { kind, name } = action.principal;
-    let is_principal = || acl.principal.split_once(':') == Some((kind, name));
+    let is_principal = || match acl.principal.split_once(':') {
+        Some((GROUP_KIND, group)) => action.groups.binary_search_by(|own| own.as_str().cmp(group)).is_ok(),
+        named => named == Some((kind, name)),
+    };
     (acl.principal == "User:*" || is_principal()) && host::covers(&acl.host, action.host)
 }
 

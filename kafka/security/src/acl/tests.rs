@@ -16,7 +16,7 @@ fn acl(text: &str) -> Acl {
     let parts: Vec<&str> = text.split(' ').collect();
     let [permission, resource, name, principal, host, operation] = parts[..] else { panic!("{text}") };
     let (pattern, name) = name.split_once(':').expect("pattern and name");
-    let find = |given: &str, value: &dyn std::fmt::Debug| format!("{value:?}").eq_ignore_ascii_case(given);
+    let find = |given: &str, value: &dyn fmt::Debug| format!("{value:?}").eq_ignore_ascii_case(given);
     Acl {
         resource: *ResourceType::ALL.iter().find(|value| find(resource, value)).expect("a type"),
         pattern: *PatternType::ALL.iter().find(|value| find(pattern, value)).expect("a pattern"),
@@ -38,7 +38,8 @@ fn index(acls: &[&str]) -> AclIndex {
 
 fn may(settings: &AuthorizerSettings, acls: &AclIndex, user: &str, operation: Operation, name: &str) -> bool {
     let principal = Principal::user(user);
-    let action = Action { principal: &principal, host: HOST, operation, resource: ResourceType::Topic, name };
+    let action =
+        Action { principal: &principal, groups: &[], host: HOST, operation, resource: ResourceType::Topic, name };
     settings.allows(acls, &action)
 }
 
@@ -209,7 +210,7 @@ proptest! {
         for (name, operation, is_a) in &actions {
             let principal = Principal::user(if *is_a { "a" } else { "c" });
             let operation = if *operation == Operation::All { Operation::Create } else { *operation };
-            let action = Action { principal: &principal, host: HOST, operation, resource: ResourceType::Topic, name };
+            let action = Action { principal: &principal, groups: &[], host: HOST, operation, resource: ResourceType::Topic, name };
             prop_assert_eq!(settings.allows(&index, &action), scan(&settings, &all, &action), "{:?}", action);
             let of_type = settings.allows_for_some_resource(&index, &action);
             prop_assert_eq!(of_type, scan_type(&settings, &all, &action), "some resource: {:?}", action);

@@ -19,6 +19,11 @@ pub(super) fn authenticate(message: &[u8], users: &dyn ScramCredentials) -> Resu
     Ok(user.to_owned())
 }
 
+/// The user that a message names.
+pub(super) fn user(message: &[u8]) -> Option<String> {
+    parse(message).ok().map(|(user, _)| user.to_owned())
+}
+
 /// User and password of a message: authorisation id, user and password, separated by NUL.
 fn parse(message: &[u8]) -> Result<(&str, &str), String> {
     let text = std::str::from_utf8(message).map_err(|_| "the token is not a text")?;

@@ -80,6 +80,10 @@ impl ScramChallenge {
         })
     }
 
+    pub(super) fn user(&self) -> &str {
+        &self.user
+    }
+
     /// The challenge for the client.
     pub(super) fn message(&self) -> &str {
         &self.server_first

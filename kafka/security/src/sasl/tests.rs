@@ -309,7 +309,9 @@ fn oauthbearer_accepts_the_tokens_of_the_provider() {
         };
         let token = provider.token(&claims());
         let (response, principal) = (Vec::new(), Principal::user("alice"));
-        let expected = SaslStep::Authenticated { response, principal, expires_at_ms: Some(NOW_MS + 60_000) };
+        let identity = TokenIdentity { subject: Some(" alice ".to_owned()), ..TokenIdentity::default() };
+        let expires_at_ms = Some(NOW_MS + 60_000);
+        let expected = SaslStep::Authenticated { response, principal, expires_at_ms, token: Some(identity) };
         assert_eq!(authenticate(format!("n,,\x01auth=Bearer {token}\x01\x01"), NOW_MS).0, expected);
         let with_extensions = format!("n,a=alice,\x01traceId=1 2\x01auth=bearer  {token}\x01\x01");
         assert_eq!(authenticate(with_extensions, NOW_MS).0, expected);
@@ -329,7 +331,7 @@ fn tokens_need_valid_claims() {
     let with = |name: &str, value: Value| {
         let mut claims = claims();
         claims[name] = value;
-        verifier.verify(&provider.token(&claims), NOW_MS).map(|token| token.subject)
+        verifier.verify(&provider.token(&claims), NOW_MS).map(|token| token.user)
     };
     let accepted = [
         ("exp", json!(NOW - 29)),
@@ -372,7 +374,7 @@ fn tokens_need_valid_claims() {
 fn tokens_need_a_signature_by_a_known_key() {
     let (provider, other) = (Provider::new("1"), Provider::new("1"));
     let verifier = verifier(&[provider.jwk()]);
-    let verify = |token: &str| verifier.verify(token, NOW_MS).map(|token| token.subject);
+    let verify = |token: &str| verifier.verify(token, NOW_MS).map(|token| token.user);
     let token = provider.token(&claims());
     assert!(verify(&token).is_ok());
     assert!(verify(&other.token(&claims())).is_err(), "another key with the same id");

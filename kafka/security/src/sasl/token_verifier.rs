@@ -1,17 +1,19 @@
 // SPDX-License-Identifier: Apache-2.0
 //! Verifies the tokens (JWT) of an OAuth provider, with the rules of Kafka's `BrokerJwtValidator` (KIP-768).
 
-use std::collections::HashSet;
+use std::collections::{BTreeSet, HashSet};
 use std::fmt;
 use std::sync::Arc;
 
 use jsonwebtoken::jwk::{AlgorithmParameters, Jwk, PublicKeyUse};
 use jsonwebtoken::{Algorithm, DecodingKey, Validation};
-use parking_lot::RwLock;
-use serde_json::{Map, Value};
+use odradek_model::Planted;
+use parking_lot::{Mutex, RwLock};
+use serde_json::Value;
 use thiserror::Error;
 
-use super::{ScramCredential, oauthbearer};
+use super::{Claims, IdentityClaims, TokenIdentity, oauthbearer};
+use crate::planted::PlantedBug;
 
 /// Maximum size of a key set. The largest public ones are some 20 KB.
 const MAX_KEY_SET_BYTES: usize = 1024 * 1024;
@@ -42,8 +44,8 @@ pub struct TokenSettings {
     pub allow_unverified_audience: bool,
     /// `sasl.oauthbearer.clock.skew.seconds`: how much the clocks of provider and broker may differ.
     pub clock_skew_seconds: u32,
-    /// `sasl.oauthbearer.sub.claim.name`: the claim with the user's name.
-    pub subject_claim: String,
+    /// The claims with the user's name (`sasl.oauthbearer.sub.claim.name`) and with the groups.
+    pub identity: IdentityClaims,
     /// `sasl.oauthbearer.scope.claim.name`: the claim with the scopes.
     pub scope_claim: String,
 }
@@ -57,7 +59,7 @@ impl Default for TokenSettings {
             expected_audience: Vec::new(),
             allow_unverified_audience: false,
             clock_skew_seconds: 30,
-            subject_claim: "sub".to_owned(),
+            identity: IdentityClaims::default(),
             scope_claim: "scope".to_owned(),
         }
     }
@@ -101,14 +103,46 @@ struct TokenKey {
 
 #[derive(Debug)]
 pub(super) struct VerifiedToken {
-    pub(super) subject: String,
+    pub(super) user: String,
+    pub(super) identity: TokenIdentity,
     pub(super) expires_at_ms: i64,
+}
+
+impl VerifiedToken {
+    /// Whether a client may ask for this identity. Clients do not know which claim the broker uses, and may send `sub`.
+    pub(super) fn is_known_as(&self, name: &str) -> bool {
+        self.user == name || self.identity.subject.as_deref() == Some(name)
+    }
+}
+
+/// Lets the connections with the same groups share them, since a list may be half as large as the rest of a connection.
+#[derive(Default)]
+struct SharedGroups {
+    lists: BTreeSet<Arc<[String]>>,
+    /// The number of lists at which those without a connection are removed. So at most half of them are unused.
+    cleanup_at: usize,
+}
+
+impl SharedGroups {
+    fn share(&mut self, groups: &mut Arc<[String]>) {
+        if let Some(shared) = self.lists.get(groups) {
+            *groups = Arc::clone(shared);
+            return;
+        }
+        if self.lists.len() >= self.cleanup_at {
+            self.lists.retain(|list| Arc::strong_count(list) > 1);
+            self.cleanup_at = 2 * self.lists.len();
+        }
+        self.lists.insert(Arc::clone(groups));
+    }
 }
 
 /// Verifies the tokens of an OAuth provider. Refuses all of them until it has keys.
 pub struct TokenVerifier {
     settings: TokenSettings,
     keys: RwLock<Arc<[TokenKey]>>,
+    groups: Mutex<SharedGroups>,
+    planted: Planted<PlantedBug>,
 }
 
 impl TokenVerifier {
@@ -124,10 +158,10 @@ impl TokenVerifier {
         if settings.expected_audience.is_empty() && !settings.allow_unverified_audience {
             return Err(InvalidTokenSettings::NoAudience);
         }
-        if settings.subject_claim.trim().is_empty() || settings.scope_claim.trim().is_empty() {
+        if settings.scope_claim.trim().is_empty() {
             return Err(InvalidTokenSettings::EmptyClaimName);
         }
-        Ok(Self { settings, keys: RwLock::new(Arc::new([])) })
+        Ok(Self { settings, keys: RwLock::new(Arc::new([])), groups: Mutex::default(), planted: Planted::default() })
     }
 
     /// Replaces all keys by those of a JSON Web Key Set (RFC 7517). Ignores keys for other purposes. Returns the number
@@ -183,9 +217,12 @@ impl TokenVerifier {
         let mut validation = Validation::new(header.alg);
         validation.required_spec_claims.clear();
         (validation.validate_exp, validation.validate_aud) = (false, false);
-        let token = jsonwebtoken::decode::<Map<String, Value>>(token, &key.key, &validation)
+        let token = jsonwebtoken::decode::<Claims>(token, &key.key, &validation)
             .map_err(|error| format!("invalid OAuth token: {error}"))?;
-        self.settings.check(&token.claims, now_ms)
+        let expires_at_ms = self.settings.check(&token.claims, now_ms, self.planted)?;
+        let (user, mut identity) = self.settings.identity.identify(&token.claims)?;
+        self.groups.lock().share(&mut identity.groups);
+        Ok(VerifiedToken { user, identity, expires_at_ms })
     }
 }
 
@@ -213,7 +250,8 @@ impl TokenKey {
 }
 
 impl TokenSettings {
-    fn check(&self, claims: &Map<String, Value>, now_ms: i64) -> Result<VerifiedToken, String> {
+    /// Returns when the token expires.
+    fn check(&self, claims: &Claims, now_ms: i64, planted: Planted<PlantedBug>) -> Result<i64, String> {
         let skew_ms = i64::from(self.clock_skew_seconds) * 1000;
         let time = |name| match claims.get(name) {
             None => Ok(None),
@@ -237,6 +275,7 @@ impl TokenSettings {
         }
         let audience = claims.get("aud").and_then(strings).unwrap_or_default();
         if !self.expected_audience.is_empty()
+            && !planted.has(PlantedBug::AudienceNotChecked)
             && !audience.iter().any(|given| self.expected_audience.iter().any(|expected| expected == given))
         {
             return Err("OAuth token for another audience".to_owned());
@@ -248,9 +287,7 @@ impl TokenSettings {
         {
             return Err("OAuth token with malformed scopes".to_owned());
         }
-        let subject = claims.get(&self.subject_claim).and_then(Value::as_str).unwrap_or_default().trim();
-        ScramCredential::check_user(subject).map_err(|error| format!("OAuth token: {error}"))?;
-        Ok(VerifiedToken { subject: subject.to_owned(), expires_at_ms })
+        Ok(expires_at_ms)
     }
 }
 

@@ -20,6 +20,17 @@ pub struct EnvelopeRequest {
     /// Header and body of the request, without the size prefix.
     #[wire(nullable = "0+", records)]
     pub request: Option<Bytes>,
+    /// The groups in the client's token. This is no tagged field, since a controller that skipped it would miss their denials.
+    pub groups: Vec<Text>,
+    /// The claim `sub` of the client's token, for the audit log.
+    #[wire(nullable = "0+", default = None)]
+    pub token_subject: Option<Text>,
+    /// The claim `jti` of the client's token, for the audit log.
+    #[wire(nullable = "0+", default = None)]
+    pub token_id: Option<Text>,
+    /// The pod that the client's token names, for the audit log.
+    #[wire(nullable = "0+", default = None)]
+    pub pod: Option<Text>,
 }
 
 /// The controller's response, for the client.

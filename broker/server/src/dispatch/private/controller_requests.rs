@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 //! Handles the requests that other brokers send to the controller. A broker may act only for itself, but may query the
 //! state of any broker. Must not depend on how the controller decides.
+use std::collections::BTreeSet;
 use std::future::Future;
 use std::sync::Arc;
 
@@ -8,15 +9,16 @@ use bytes::Bytes;
 use odradek_metadata::TypedCommand;
 use odradek_model::{BrokerId, ControllerEpoch, Offset};
 use odradek_net::peer_auth::AuthenticatedPeer;
-use odradek_net::{CloseReason, ConnectionContext, RequestOutcome, ResponsePart, StartedRequest};
+use odradek_net::{CloseReason, ConnectionContext, RequestOutcome, ResponsePart, StartedRequest, shortened_name};
 use odradek_peers::controller::ControllerError;
 use odradek_peers::{ControllerResponse, commands};
+use odradek_security::sasl::{MAX_GROUPS, TokenIdentity};
 use odradek_wire::private::{
     AllocateProducerIdsRequest, AlterPartitionRequest, AlterTieredRequest, AlterTieredResponse, BrokerHeartbeatRequest,
     BrokerHeartbeatResponse, ControllerResponseHeader, EnvelopeRequest, EnvelopeResponse, MayStopRequest,
     PrivateApiKey, PrivateHeader, RegisterBrokerRequest,
 };
-use odradek_wire::{ErrorCode, Message, frame};
+use odradek_wire::{ErrorCode, Message, Text, frame};
 
 use super::super::Dispatcher;
 use super::super::api_table::{AnsweredBy, Api};
@@ -24,6 +26,7 @@ use super::{PrivateRequest, reply};
 use crate::authorization::Access;
 use crate::broker::Broker;
 use crate::cluster::controller_change::unless_controller_changes;
+use crate::planted::PlantedBug;
 
 /// Maximum length of a principal: a certificate's name, the longest kind in Kafka, has a few hundred characters.
 const MAX_PRINCIPAL_BYTES: usize = 4096;
@@ -110,13 +113,16 @@ fn envelope(
         let response = EnvelopeResponse::failed(unavailable(&error));
         return Ok(StartedRequest::Complete(RequestOutcome::Reply(reply(header, &response)?)));
     }
-    if request.principal.len() > MAX_PRINCIPAL_BYTES {
+    if request.principal.len() > MAX_PRINCIPAL_BYTES || request.groups.len() > MAX_GROUPS {
         return Err(CloseReason::Malformed);
     }
     let address = request.client_address.parse().map_err(|_| CloseReason::Malformed)?;
     let principal = request.principal.parse().map_err(|_| CloseReason::Malformed)?;
     let client = ConnectionContext::new(Arc::from(&*request.listener), address, peer.stopping.clone());
     client.authenticate(principal);
+    if !dispatcher.broker().platform.planted.has(PlantedBug::EnvelopeWithoutGroups) {
+        client.token.set(token_of(&request));
+    }
     if Access::of(dispatcher.broker(), &client).awaits_acls() {
         // The sender tries again.
         let response = EnvelopeResponse::failed(unavailable(&ControllerError::Busy));
@@ -128,6 +134,7 @@ fn envelope(
         _ => return Err(CloseReason::Malformed),
     };
     inbound.is_answered_here = true;
+    client.set_client_id(inbound.header.client_id.as_deref().unwrap_or_default());
     let dispatcher = dispatcher.clone();
     let started = dispatcher.begin(inbound, &client);
     Ok(StartedRequest::Pending(Box::pin(async move {
@@ -161,6 +168,17 @@ fn envelope(
         let response = EnvelopeResponse { controller: controller_fields(epoch, end), response, throttle_time_ms };
         reply(header, &response).map_or_else(RequestOutcome::Close, RequestOutcome::Reply)
     })))
+}
+
+fn token_of(request: &EnvelopeRequest) -> TokenIdentity {
+    let groups: BTreeSet<String> = request.groups.iter().map(ToString::to_string).collect();
+    let text = |text: &Option<Text>| text.as_deref().map(shortened_name);
+    TokenIdentity {
+        groups: groups.into_iter().collect(),
+        subject: text(&request.token_subject),
+        id: text(&request.token_id),
+        pod: text(&request.pod),
+    }
 }
 
 /// Responds when the future completes.
