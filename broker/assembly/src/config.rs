@@ -27,7 +27,8 @@
 //!     mechanisms: [SCRAM-SHA-512, PLAIN] # SCRAM-SHA-256, SCRAM-SHA-512, PLAIN, OAUTHBEARER
 //!     allowPlainWithoutTls: false        # optional; PLAIN sends passwords in clear text
 //!     oauthBearer:                       # required for OAUTHBEARER
-//!       keys: /oauth/jwks.json           # keys of the provider (JWKS), read again when they change; or their URL
+//!       keys: /oauth/jwks.json           # optional; keys of the provider (JWKS), read again when they change; or
+//!                                        # their URL; default: the URL in the issuer's discovery document
 //!       keysCa: /oauth/ca.crt            # optional; signs the certificate of the URL; default: the system's authorities
 //!       issuer: https://login.example.com
 //!       audience: [kafka]
@@ -36,6 +37,10 @@
 //!       fallbackUserNameClaim: client_id # optional; for tokens without the first claim
 //!       groupsClaim: groups              # optional; ACLs for Group:NAME then apply to the members
 //!       userNamePrefix: "id:"            # optional; likewise fallbackUserNamePrefix and groupsPrefix
+//!     serviceAccounts:                   # instead of oauthBearer; needs tls and an authorizer
+//!       audience: c.ns.odradek.dev       # of the pods' tokens
+//!       apiServer: https://10.96.0.1     # optional; default: the pod's
+//!       credentialsDirectory: /own       # optional; has the broker's token and ca.crt; default: the pod's
 //! - name: PRIVATE                        # for the brokers of the cluster
 //!   bind: "0.0.0.0:9090"
 //!   advertised: "c-0.ns.svc:9090"
@@ -395,6 +400,13 @@ impl Config {
             tiers_new_topics: false,
             version: "",
         };
+        if config.settings.authorizer().is_none()
+            && config.listeners.iter().any(ListenerConfig::is_for_service_accounts)
+        {
+            let problem =
+                "serviceAccounts needs an authorizer, since any pod can get a token; set authorizer.class.name";
+            return Err(invalid("listeners", problem.to_owned()));
+        }
         config.with_tiering_setting()
     }
 

@@ -22,6 +22,7 @@ use tokio_util::sync::CancellationToken;
 use crate::cluster_secret;
 use crate::config::{Config, ConfigError, ListenerConfig, SaslConfig, TlsConfig, TokenConfig, TokenKeySource};
 use crate::followed_files::{self, follow};
+use crate::system::SystemClock;
 
 /// Maximum size of a file. The system's list of authorities has 200 kB.
 const MAX_BYTES: usize = 1024 * 1024;
@@ -37,12 +38,18 @@ pub(crate) fn load(
 ) -> Result<ListenerSecurity, ConfigError> {
     let is_private = |listener: &ListenerConfig| listener.name == PRIVATE_LISTENER;
     let tls = listener.tls.as_ref().map(|tls| load_tls(tls, is_private(listener), disk)).transpose()?;
-    let sasl = listener.sasl.as_ref().map(|sasl| load_sasl(sasl, config, passwords, disk)).transpose()?;
+    let sasl = listener.sasl.as_ref().map(|sasl| load_sasl(sasl, listener, config, passwords, disk)).transpose()?;
     let allows_plaintext = listener.tls.as_ref().is_some_and(|tls| tls.allows_plaintext);
     // Without that, the private listener would be a way around the authentication on the others.
     let requires_cluster_secret = is_private(listener)
         && config.listeners.iter().any(|other| !is_private(other) && other.requires_authentication());
-    Ok(ListenerSecurity { tls: tls.map(Arc::new), allows_plaintext, sasl: sasl.map(Arc::new), requires_cluster_secret })
+    let (tls, sasl, reserves_names) = (tls.map(Arc::new), sasl.map(Arc::new), reserves_names(listener, config));
+    Ok(ListenerSecurity { tls, allows_plaintext, sasl, requires_cluster_secret, reserves_names })
+}
+
+/// All listeners share one space of names, so only a listener for ServiceAccounts may accept their names.
+fn reserves_names(listener: &ListenerConfig, config: &Config) -> bool {
+    !listener.is_for_service_accounts() && config.listeners.iter().any(ListenerConfig::is_for_service_accounts)
 }
 
 /// Reads the certificates for connections to other brokers: those of the private listener, if it has any.
@@ -69,16 +76,18 @@ fn load_tls(tls: &TlsConfig, is_private: bool, disk: &dyn Disk) -> Result<TlsSer
 
 fn load_sasl(
     sasl: &SaslConfig,
+    listener: &ListenerConfig,
     config: &Config,
     passwords: &Arc<PasswordChecker>,
     disk: &dyn Disk,
 ) -> Result<SaslSettings, ConfigError> {
     let tokens = sasl.tokens.as_ref().map(|tokens| load_tokens(tokens, disk)).transpose()?.map(Arc::new);
     let token_keys = match (&tokens, &sasl.tokens) {
-        (Some(verifier), Some(TokenConfig { keys: TokenKeySource::Url { url, authorities }, .. })) => {
+        (Some(verifier), Some(TokenConfig { keys: TokenKeySource::Url { location, authorities }, .. })) => {
             let time = |name: &str| config.settings.time(&format!("sasl.oauthbearer.jwks.endpoint.{name}"));
             let endpoint = KeyEndpoint {
-                url: url.clone(),
+                location: location.clone(),
+                stored: config.data_folder.join(format!("oauth-keys-{}.json", listener.name.replace(['/', '\0'], "_"))),
                 authorities: authorities.clone(),
                 refresh: time("refresh.ms"),
                 min_back_off: time("retry.backoff.ms"),
@@ -98,6 +107,7 @@ fn load_sasl(
         token_keys,
         // Half of the cores stay free for requests.
         computing: Turns::new(cores.div_ceil(2)),
+        reserves_names: reserves_names(listener, config),
     })
 }
 
@@ -148,7 +158,7 @@ pub(crate) async fn keep_current(
     let token_keys = async {
         let Some(sasl) = &security.sasl else { return };
         if let Some(keys) = &sasl.token_keys {
-            keys.keep_current(&disk).await;
+            keys.keep_current(&disk, &SystemClock).await;
         }
         let file = listener.sasl.as_ref().and_then(|sasl| sasl.tokens.clone()).map(|tokens| tokens.keys);
         let (Some(verifier), Some(TokenKeySource::File(path))) = (&sasl.tokens, file) else { return };

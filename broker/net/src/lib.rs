@@ -30,6 +30,7 @@ pub mod sasl_session;
 pub mod shared_limit;
 pub mod throttle;
 pub mod tls;
+pub mod token_endpoint;
 pub mod token_keys;
 mod transport;
 pub mod turns;
@@ -408,7 +409,7 @@ pub enum CloseReason {
     NotAuthenticated,
     /// The client did not authenticate itself again in time (KIP-368).
     SessionExpired,
-    /// The password of the authenticated user was removed.
+    /// The password of the authenticated user was removed, or the last ACL of a ServiceAccount.
     UserRemoved,
     /// The broker cannot confirm that it still leads the partition to read from. The client has to find the leader
     /// again.

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use odradek_platform::failure::catch_panic;
+use odradek_security::service_account;
 use odradek_wire::client::tls::channel_binding;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::time::timeout;
@@ -20,8 +21,8 @@ use super::limit_warnings::LimitWarnings;
 use super::log_rate_limiter::LogRateLimiter;
 use super::sasl_session::{SaslSession, SaslSettings};
 use super::tls::TlsServer;
-use super::transport::Transport;
-use super::{CloseReason, ConnectionContext, Service};
+use super::transport::{TlsStream, Transport};
+use super::{CloseReason, ConnectionContext, Service, token_endpoint};
 
 /// Observes connections, for metrics.
 pub trait ConnectionObserver: Send + Sync + 'static {
@@ -43,6 +44,8 @@ pub struct ListenerSecurity {
     /// Whether only the operator and clients that prove the cluster secret get responses. Only for the private
     /// listener.
     pub requires_cluster_secret: bool,
+    /// Whether certificates with the names of Kubernetes are rejected, because another listener accepts ServiceAccounts.
+    pub reserves_names: bool,
 }
 
 /// A listening socket and the state that its connections share.
@@ -160,7 +163,7 @@ impl<S: Service> Listener<S> {
         }
     }
 
-    /// Performs the TLS handshake if the client uses TLS.
+    /// Performs the TLS handshake if the client uses TLS, and answers a request for a token.
     async fn prepare(
         &self,
         socket: TcpStream,
@@ -178,7 +181,19 @@ impl<S: Service> Listener<S> {
             Some(_) if self.security.allows_plaintext && !begins_with_tls(&socket).await => {
                 Ok(Transport::Plain(socket))
             }
-            Some(tls) => encrypt(tls, socket, connection, permit).await,
+            Some(tls) => {
+                let mut stream = encrypt(tls, socket, connection, permit).await?;
+                if self.security.reserves_names && service_account::is_reserved(&connection.principal().name) {
+                    connection
+                        .set_refusal(format!("the name {} is reserved for ServiceAccounts", connection.principal()));
+                    return Err(CloseReason::AuthenticationFailed);
+                }
+                if self.security.sasl.as_ref().is_some_and(|sasl| sasl.is_for_service_accounts()) {
+                    permit.wait_for_client();
+                    stream = token_endpoint::answer_if_http(stream).await?;
+                }
+                Ok(Transport::Tls(stream))
+            }
         }
     }
 
@@ -220,7 +235,7 @@ async fn encrypt(
     socket: TcpStream,
     connection: &ConnectionContext,
     permit: &mut ConnectionPermit,
-) -> Result<Transport, CloseReason> {
+) -> Result<Box<TlsStream>, CloseReason> {
     let error = match timeout(HANDSHAKE_TIME, tls.accept(socket, permit)).await {
         Ok(Ok((stream, principal))) => {
             if let (Some(principal), None) = (principal, &connection.sasl) {
@@ -229,7 +244,7 @@ async fn encrypt(
             if let Some(channel) = channel_binding(stream.get_ref().1) {
                 connection.auth.set_channel(channel);
             }
-            return Ok(Transport::Tls(Box::new(stream)));
+            return Ok(Box::new(stream));
         }
         // Load balancers check ports by opening a connection.
         Ok(Err(error)) if error.kind() == io::ErrorKind::UnexpectedEof => return Err(CloseReason::Client),

@@ -28,6 +28,15 @@ pub struct SaslSettings {
     pub token_keys: Option<Arc<TokenKeys>>,
     /// Bounds the threads that verify passwords, which takes milliseconds for each. Addresses take turns.
     pub computing: Arc<Turns<Flow>>,
+    /// Whether the names of Kubernetes are rejected, because another listener accepts ServiceAccounts.
+    pub reserves_names: bool,
+}
+
+impl SaslSettings {
+    /// Whether the clients are pods that log in as their ServiceAccounts.
+    pub fn is_for_service_accounts(&self) -> bool {
+        self.tokens.as_ref().is_some_and(|tokens| tokens.is_for_service_accounts())
+    }
 }
 
 impl fmt::Debug for SaslSettings {

@@ -13,6 +13,7 @@ pub mod planted;
 pub mod principal_mapping;
 pub mod quota;
 pub mod sasl;
+pub mod service_account;
 
 pub use certificate::normalized::NormalizedCertificate;
 pub use certificate::{Certificate, InvalidCertificate};

@@ -61,6 +61,7 @@ impl ScramCredentials for Users {
 pub fn check(input: &mut Unstructured<'_>) -> Result<()> {
     match input.int_in_range(0..=5)? {
         0 => certificate(input),
+        4 => token_form(input),
         5 => claims(input),
         1 => {
             let mut key_set = KEY_SET.as_bytes().to_vec();
@@ -70,6 +71,17 @@ pub fn check(input: &mut Unstructured<'_>) -> Result<()> {
         }
         _ => exchange(input),
     }
+}
+
+/// The response repeats a part of the form, and must still be JSON with nothing but that token.
+fn token_form(input: &mut Unstructured<'_>) -> Result<()> {
+    let mut form = b"grant_type=urn%3Aietf%3Aparams%3Aoauth%3Agrant-type%3Ajwt-bearer&assertion=e30.e30.AA%0A".to_vec();
+    edit(input, &mut form)?;
+    if let Some(response) = odradek_net::token_endpoint::token_response(&form) {
+        let fields: Claims = serde_json::from_str(&response).expect("the response is JSON");
+        assert_eq!(fields.len(), 2, "{response}");
+    }
+    Ok(())
 }
 
 /// A provider signs the claims, but a person may be able to edit some of them.

@@ -6,13 +6,16 @@ use std::path::PathBuf;
 
 use odradek_net::authorities::SYSTEM_AUTHORITIES;
 use odradek_net::tls::ClientAuth;
-use odradek_net::token_keys::Uri;
+use odradek_net::token_keys::{KeyLocation, Uri};
 use odradek_peers::PRIVATE_LISTENER;
 use odradek_security::principal_mapping::PrincipalMapping;
 use odradek_security::sasl::{IdentityClaims, PrefixedClaim, SaslMechanism, TokenSettings};
 use serde::Deserialize;
 
 use super::{ConfigError, address, host_and_port, invalid};
+
+/// Where the kubelet mounts a pod's own token and the authority of the API server.
+const POD_CREDENTIALS: &str = "/var/run/secrets/kubernetes.io/serviceaccount";
 
 /// One Kafka listener.
 #[derive(Debug, Clone, Default)]
@@ -73,8 +76,8 @@ pub enum TokenKeySource {
     File(PathBuf),
     /// At a URL, from which they are fetched again and again.
     Url {
-        /// The URL, with the scheme `http` or `https`.
-        url: Uri,
+        /// How the URL is found.
+        location: KeyLocation,
         /// File with the authorities that sign the certificate of its host.
         authorities: PathBuf,
     },
@@ -89,6 +92,14 @@ impl ListenerConfig {
             (Some(_), None) => 2,
             (Some(_), Some(_)) => 3,
         }
+    }
+
+    /// Whether its clients are pods that log in as their ServiceAccounts.
+    pub fn is_for_service_accounts(&self) -> bool {
+        self.sasl
+            .as_ref()
+            .and_then(|sasl| sasl.tokens.as_ref())
+            .is_some_and(|tokens| tokens.settings.is_for_service_accounts)
     }
 
     /// Whether clients have to prove their identity.
@@ -137,12 +148,21 @@ struct FileSasl {
     #[serde(default)]
     allow_plain_without_tls: bool,
     oauth_bearer: Option<FileOAuthBearer>,
+    service_accounts: Option<FileServiceAccounts>,
+}
+
+#[derive(Debug, Deserialize)]
+#[serde(rename_all = "camelCase", deny_unknown_fields)]
+struct FileServiceAccounts {
+    audience: String,
+    api_server: Option<String>,
+    credentials_directory: Option<PathBuf>,
 }
 
 #[derive(Debug, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 struct FileOAuthBearer {
-    keys: String,
+    keys: Option<String>,
     keys_ca: Option<PathBuf>,
     issuer: String,
     audience: Vec<String>,
@@ -273,6 +293,12 @@ impl FileSasl {
             "PLAIN sends passwords in clear text; configure tls, or set allowPlainWithoutTls: true".to_owned()
         } else if tls.is_some_and(|tls| tls.client_auth != ClientAuth::None) {
             "clients are known by their SASL user; remove tls.clientAuth, or sasl".to_owned()
+        } else if let Some(accounts) = self.service_accounts {
+            if mechanisms == [SaslMechanism::OAuthBearer] && self.oauth_bearer.is_none() && tls.is_some() {
+                let tokens = accounts.check(&format!("{key}.serviceAccounts"))?;
+                return Ok(SaslConfig { mechanisms, tokens: Some(tokens) });
+            }
+            "serviceAccounts needs tls and the only mechanism OAUTHBEARER, without the key oauthBearer".to_owned()
         } else if mechanisms.contains(&SaslMechanism::OAuthBearer) != self.oauth_bearer.is_some() {
             "the mechanism OAUTHBEARER and the key oauthBearer need each other".to_owned()
         } else {
@@ -283,16 +309,54 @@ impl FileSasl {
     }
 }
 
-impl FileOAuthBearer {
+impl FileServiceAccounts {
     fn check(self, key: &str) -> Result<TokenConfig, ConfigError> {
-        let keys = if self.keys.starts_with("http://") || self.keys.starts_with("https://") {
-            let url: Uri = self.keys.parse().map_err(|error| invalid(&format!("{key}.keys"), format!("{error}")))?;
-            TokenKeySource::Url { url, authorities: self.keys_ca.unwrap_or_else(|| SYSTEM_AUTHORITIES.into()) }
-        } else if self.keys_ca.is_some() {
-            return Err(invalid(&format!("{key}.keysCa"), "has no effect unless keys is a URL".to_owned()));
-        } else {
-            TokenKeySource::File(self.keys.into())
+        let from_environment = || {
+            let variable = |name| std::env::var(name).ok();
+            let (host, port) = (variable("KUBERNETES_SERVICE_HOST")?, variable("KUBERNETES_SERVICE_PORT")?);
+            Some(if host.contains(':') { format!("https://[{host}]:{port}") } else { format!("https://{host}:{port}") })
         };
+        let url =
+            self.api_server.or_else(from_environment).unwrap_or_else(|| "https://kubernetes.default.svc".to_owned());
+        if !url.starts_with("https://") || url.parse::<Uri>().is_err() {
+            return Err(invalid(&format!("{key}.apiServer"), "must be a URL that begins with https://".to_owned()));
+        } else if self.audience.is_empty() {
+            return Err(invalid(&format!("{key}.audience"), "must not be empty".to_owned()));
+        }
+        let directory = self.credentials_directory.unwrap_or_else(|| POD_CREDENTIALS.into());
+        let location =
+            KeyLocation::ApiServer { url: url.trim_end_matches('/').to_owned(), token: directory.join("token") };
+        let settings = TokenSettings {
+            expected_audience: vec![self.audience],
+            is_for_service_accounts: true,
+            ..TokenSettings::default()
+        };
+        Ok(TokenConfig { keys: TokenKeySource::Url { location, authorities: directory.join("ca.crt") }, settings })
+    }
+}
+
+impl FileOAuthBearer {
+    fn key_source(&self, key: &str) -> Result<TokenKeySource, ConfigError> {
+        let is_url = |text: &str| text.starts_with("http://") || text.starts_with("https://");
+        let location = match self.keys.as_deref() {
+            Some(url) if is_url(url) => {
+                KeyLocation::KeySet(url.parse().map_err(|error| invalid(&format!("{key}.keys"), format!("{error}")))?)
+            }
+            Some(_) if self.keys_ca.is_some() => {
+                return Err(invalid(&format!("{key}.keysCa"), "has no effect unless keys is a URL".to_owned()));
+            }
+            Some(path) => return Ok(TokenKeySource::File(path.into())),
+            None if is_url(&self.issuer) => KeyLocation::Issuer(self.issuer.clone()),
+            None => return Err(invalid(&format!("{key}.keys"), "required unless the issuer is a URL".to_owned())),
+        };
+        Ok(TokenKeySource::Url {
+            location,
+            authorities: self.keys_ca.clone().unwrap_or_else(|| SYSTEM_AUTHORITIES.into()),
+        })
+    }
+
+    fn check(self, key: &str) -> Result<TokenConfig, ConfigError> {
+        let keys = self.key_source(key)?;
         let claim = |name: &str, path: Option<String>, prefix: Option<String>| match (path, prefix) {
             (None, None) => Ok(None),
             (None, Some(_)) => {
@@ -365,6 +429,23 @@ mod tests {
             ("sasl: {mechanisms: [GSSAPI]}", "GSSAPI"),
             ("sasl: {mechanisms: [PLAIN]}", "clear text"),
             ("sasl: {mechanisms: [OAUTHBEARER]}", "oauthBearer"),
+            (
+                "sasl: {mechanisms: [OAUTHBEARER], oauthBearer: {issuer: i, audience: [a]}}",
+                "unless the issuer is a URL",
+            ),
+            (
+                "sasl: {mechanisms: [OAUTHBEARER], oauthBearer: {issuer: 'http://i', audience: [a], groupsClaim: $.a}}",
+                "groupsClaim",
+            ),
+            (
+                "sasl: {mechanisms: [OAUTHBEARER], oauthBearer: {issuer: 'http://i', audience: [a], groupsPrefix: a}}",
+                "no effect",
+            ),
+            ("sasl: {mechanisms: [OAUTHBEARER], serviceAccounts: {audience: a}}", "needs tls"),
+            (
+                "tls: {certificate: /c, key: /k}, sasl: {mechanisms: [OAUTHBEARER], serviceAccounts: {audience: a}}",
+                "authorizer",
+            ),
             ("tls: {certificate: /c, key: /k, principalMappingRules: 'RULE:x'}", "principalMappingRules"),
             (
                 "tls: {certificate: /c, key: /k, clientCa: /a, clientAuth: required}, sasl: {mechanisms: [PLAIN]}",
@@ -385,7 +466,7 @@ mod tests {
         };
         assert_eq!(keys("/k").unwrap(), TokenKeySource::File("/k".into()));
         let url = |authorities: &str| TokenKeySource::Url {
-            url: "https://login.example.com/keys?a=b".parse().unwrap(),
+            location: KeyLocation::KeySet("https://login.example.com/keys?a=b".parse().unwrap()),
             authorities: authorities.into(),
         };
         assert_eq!(keys("'https://login.example.com/keys?a=b'").unwrap(), url(SYSTEM_AUTHORITIES));

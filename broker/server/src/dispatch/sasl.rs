@@ -8,10 +8,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use odradek_metadata::{Image, ScramUsers};
-use odradek_net::sasl_session::{SaslSession, SaslState};
+use odradek_metadata::ScramUsers;
+use odradek_model::Principal;
+use odradek_net::sasl_session::{SaslSession, SaslSettings, SaslState};
 use odradek_net::{CloseReason, ConnectionContext, EncodedResponse, RequestOutcome, StartedRequest};
 use odradek_security::sasl::{SaslExchange, SaslMechanism, SaslStep, ScramMechanism};
+use odradek_security::service_account;
 use odradek_wire::messages::{
     ApiVersionsResponse, SaslAuthenticateRequest, SaslAuthenticateResponse, SaslHandshakeRequest, SaslHandshakeResponse,
 };
@@ -63,7 +65,7 @@ pub(super) fn start(
             if until.is_some_and(|until| until < Instant::now()) {
                 return Some(close(CloseReason::SessionExpired));
             }
-            let is_removed = !has_credential(&dispatcher.broker().image(), *mechanism, &connection.principal().name);
+            let is_removed = !is_known(dispatcher.broker(), &session.settings, *mechanism, connection.principal());
             is_removed.then(|| close(CloseReason::UserRemoved))
         }
         SaslState::Exchange { .. } if matches!(key, Some(ApiKey::SaslHandshake | ApiKey::ApiVersions)) => {
@@ -86,12 +88,18 @@ pub(super) fn start(
 
 /// Whether the user can still authenticate itself. Kafka's brokers keep the connections of removed users. Here access
 /// ends with the next request.
-fn has_credential(image: &Image, mechanism: SaslMechanism, user: &str) -> bool {
+fn is_known(broker: &Broker, settings: &SaslSettings, mechanism: SaslMechanism, principal: &Principal) -> bool {
+    let (image, user) = (broker.image(), &principal.name);
     let has = |mechanism| image.scram_credentials(user).is_some_and(|credentials| credentials.contains_key(&mechanism));
     match mechanism {
         SaslMechanism::ScramSha256 => has(ScramMechanism::Sha256),
         SaslMechanism::ScramSha512 => has(ScramMechanism::Sha512),
         SaslMechanism::Plain => image.scram_credentials(user).is_some(),
+        // Any pod can get a token for any audience. It must not gain the ACLs of `User:*` and a share of each limit by that.
+        SaslMechanism::OAuthBearer if settings.is_for_service_accounts() => {
+            image.acls().names_service_account(user)
+                || broker.settings.authorizer().is_some_and(|authorizer| authorizer.super_users.contains(principal))
+        }
         // The provider of the tokens knows the user.
         SaslMechanism::OAuthBearer => true,
     }
@@ -254,8 +262,8 @@ impl Attempt {
                 Answer::Token(token, None)
             }
             SaslStep::Authenticated { response, principal, expires_at_ms, token } => {
-                if !connection.authenticate(principal) {
-                    connection.set_refusal("the principal of a connection cannot change".to_owned());
+                if let Err(reason) = admit(&broker, &settings, mechanism, &principal, &connection) {
+                    connection.set_refusal(reason);
                     return Answer::Refusal(None);
                 }
                 let keeps_groups = session.is_authenticated() && broker.platform.planted.has(PlantedBug::OldGroupsKept);
@@ -273,6 +281,25 @@ impl Attempt {
                 Answer::Refusal(response)
             }
         }
+    }
+}
+
+/// Gives the connection the identity that its client has proved, unless this listener does not accept it.
+fn admit(
+    broker: &Broker,
+    settings: &SaslSettings,
+    mechanism: SaslMechanism,
+    principal: &Principal,
+    connection: &ConnectionContext,
+) -> Result<(), String> {
+    if settings.reserves_names && service_account::is_reserved(&principal.name) {
+        Err(format!("the name {principal} is reserved for ServiceAccounts"))
+    } else if settings.is_for_service_accounts() && !is_known(broker, settings, mechanism, principal) {
+        Err(format!("no ACL names {principal}; create a User for this ServiceAccount"))
+    } else if !connection.authenticate(principal.clone()) {
+        Err("the principal of a connection cannot change".to_owned())
+    } else {
+        Ok(())
     }
 }
 

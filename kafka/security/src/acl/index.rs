@@ -5,7 +5,8 @@ use std::ops::Bound;
 
 use rpds::{RedBlackTreeMapSync, RedBlackTreeSetSync};
 
-use super::{Acl, AclFilter, PatternFilter, PatternType, ResourceType, WILDCARD};
+use super::{Acl, AclFilter, PatternFilter, PatternType, Permission, ResourceType, WILDCARD};
+use crate::service_account;
 
 /// The ACLs of one name or prefix.
 type Rules = RedBlackTreeSetSync<Acl>;
@@ -15,6 +16,14 @@ type Rules = RedBlackTreeSetSync<Acl>;
 pub struct AclIndex {
     /// Without empty maps and empty sets.
     resources: RedBlackTreeMapSync<(ResourceType, PatternType), RedBlackTreeMapSync<String, Rules>>,
+    /// For each ServiceAccount, the number of ACLs that allow it something by name. Never 0.
+    service_accounts: RedBlackTreeMapSync<String, usize>,
+}
+
+/// The user name of the ServiceAccount that an ACL allows something.
+fn allowed_service_account(acl: &Acl) -> Option<&str> {
+    let user = acl.principal.strip_prefix("User:").filter(|user| user.starts_with(service_account::PREFIX));
+    user.filter(|_| acl.permission == Permission::Allow)
 }
 
 impl AclIndex {
@@ -33,6 +42,11 @@ impl AclIndex {
         self.rules(acl.resource, acl.pattern, &acl.name).is_some_and(|rules| rules.contains(acl))
     }
 
+    /// Whether an ACL allows the ServiceAccount with this user name something. An ACL for all users does not count.
+    pub fn names_service_account(&self, user_name: &str) -> bool {
+        self.service_accounts.contains_key(user_name)
+    }
+
     /// Adds an ACL. Returns whether it was missing.
     pub fn insert(&mut self, acl: Acl) -> bool {
         if self.contains(&acl) {
@@ -42,6 +56,10 @@ impl AclIndex {
         let mut names = self.resources.get(&key).cloned().unwrap_or_default();
         let mut rules = names.get(&acl.name).cloned().unwrap_or_default();
         let name = acl.name.clone();
+        if let Some(user) = allowed_service_account(&acl) {
+            let count = self.service_accounts.get(user).map_or(1, |count| count + 1);
+            self.service_accounts.insert_mut(user.to_owned(), count);
+        }
         rules.insert_mut(acl);
         names.insert_mut(name, rules);
         self.resources.insert_mut(key, names);
@@ -57,6 +75,12 @@ impl AclIndex {
         let mut names = self.resources.get(&key).cloned().unwrap_or_default();
         let mut rules = names.get(&acl.name).cloned().unwrap_or_default();
         rules.remove_mut(acl);
+        if let Some(user) = allowed_service_account(acl) {
+            match self.service_accounts.get(user).map_or(0, |count| count - 1) {
+                0 => _ = self.service_accounts.remove_mut(user),
+                count => self.service_accounts.insert_mut(user.to_owned(), count),
+            }
+        }
         if rules.is_empty() {
             names.remove_mut(&acl.name);
         } else {

@@ -14,6 +14,7 @@ use thiserror::Error;
 
 use super::{Claims, IdentityClaims, TokenIdentity, oauthbearer};
 use crate::planted::PlantedBug;
+use crate::service_account;
 
 /// Maximum size of a key set. The largest public ones are some 20 KB.
 const MAX_KEY_SET_BYTES: usize = 1024 * 1024;
@@ -48,6 +49,9 @@ pub struct TokenSettings {
     pub identity: IdentityClaims,
     /// `sasl.oauthbearer.scope.claim.name`: the claim with the scopes.
     pub scope_claim: String,
+    /// Whether only the short-lived tokens of Kubernetes' ServiceAccounts are accepted. Their issuer need not be set, since it
+    /// comes with the keys ([`TokenVerifier::replace_provider`]).
+    pub is_for_service_accounts: bool,
 }
 
 /// Kafka's defaults. They are refused until issuer and audience are set.
@@ -61,6 +65,7 @@ impl Default for TokenSettings {
             clock_skew_seconds: 30,
             identity: IdentityClaims::default(),
             scope_claim: "scope".to_owned(),
+            is_for_service_accounts: false,
         }
     }
 }
@@ -99,6 +104,14 @@ struct TokenKey {
     /// The only algorithm that the key is for, if the provider names one.
     algorithm: Option<Algorithm>,
     key: DecodingKey,
+}
+
+/// What the verifier has learned from the provider.
+#[derive(Default)]
+struct Provider {
+    keys: Vec<TokenKey>,
+    /// Only if the settings have none.
+    issuer: Option<String>,
 }
 
 #[derive(Debug)]
@@ -140,7 +153,7 @@ impl SharedGroups {
 /// Verifies the tokens of an OAuth provider. Refuses all of them until it has keys.
 pub struct TokenVerifier {
     settings: TokenSettings,
-    keys: RwLock<Arc<[TokenKey]>>,
+    provider: RwLock<Arc<Provider>>,
     groups: Mutex<SharedGroups>,
     planted: Planted<PlantedBug>,
 }
@@ -152,7 +165,8 @@ impl TokenVerifier {
     /// Fails if the issuer or the audience is neither set nor allowed to stay unverified, or if the name of a claim is
     /// empty.
     pub fn new(settings: TokenSettings) -> Result<Self, InvalidTokenSettings> {
-        if settings.expected_issuer.is_none() && !settings.allow_unverified_issuer {
+        if settings.expected_issuer.is_none() && !settings.allow_unverified_issuer && !settings.is_for_service_accounts
+        {
             return Err(InvalidTokenSettings::NoIssuer);
         }
         if settings.expected_audience.is_empty() && !settings.allow_unverified_audience {
@@ -161,7 +175,12 @@ impl TokenVerifier {
         if settings.scope_claim.trim().is_empty() {
             return Err(InvalidTokenSettings::EmptyClaimName);
         }
-        Ok(Self { settings, keys: RwLock::new(Arc::new([])), groups: Mutex::default(), planted: Planted::default() })
+        Ok(Self { settings, provider: RwLock::default(), groups: Mutex::default(), planted: Planted::default() })
+    }
+
+    /// Whether the tokens belong to Kubernetes' ServiceAccounts.
+    pub fn is_for_service_accounts(&self) -> bool {
+        self.settings.is_for_service_accounts
     }
 
     /// Replaces all keys by those of a JSON Web Key Set (RFC 7517). Ignores keys for other purposes. Returns the number
@@ -170,6 +189,14 @@ impl TokenVerifier {
     /// # Errors
     /// Fails if the key set is too large, is malformed, or contains no usable key. The current keys remain in use.
     pub fn replace_keys(&self, key_set: &[u8]) -> Result<usize, InvalidTokenKeys> {
+        self.replace_provider(key_set, None)
+    }
+
+    /// Like [`Self::replace_keys`], and also replaces the issuer that the API server has named.
+    ///
+    /// # Errors
+    /// Fails in the same cases as [`Self::replace_keys`].
+    pub fn replace_provider(&self, key_set: &[u8], issuer: Option<String>) -> Result<usize, InvalidTokenKeys> {
         if key_set.len() > MAX_KEY_SET_BYTES {
             return Err(InvalidTokenKeys::TooLarge(key_set.len()));
         }
@@ -180,7 +207,7 @@ impl TokenVerifier {
         if count == 0 {
             return Err(InvalidTokenKeys::NoKeys);
         }
-        *self.keys.write() = keys.into();
+        *self.provider.write() = Arc::new(Provider { keys, issuer });
         Ok(count)
     }
 
@@ -188,8 +215,8 @@ impl TokenVerifier {
     /// malformed.
     pub fn has_key_for(&self, message: &[u8]) -> bool {
         let header = oauthbearer::parse(message).ok().and_then(|parsed| jsonwebtoken::decode_header(parsed.token).ok());
-        let keys = self.keys.read();
-        header.is_none_or(|header| keys.iter().any(|key| key.suits(&header)))
+        let provider = self.provider.read();
+        header.is_none_or(|header| provider.keys.iter().any(|key| key.suits(&header)))
     }
 
     /// Verifies signature, issuer, audience and times.
@@ -205,8 +232,8 @@ impl TokenVerifier {
         if header.crit.is_some() {
             return Err("OAuth token with critical extensions".to_owned());
         }
-        let keys = Arc::clone(&self.keys.read());
-        let mut suitable = keys.iter().filter(|key| key.suits(&header));
+        let provider = Arc::clone(&self.provider.read());
+        let mut suitable = provider.keys.iter().filter(|key| key.suits(&header));
         let Some(key) = suitable.next() else {
             return Err(format!("no key {:?} for the OAuth token", header.kid.unwrap_or_default()));
         };
@@ -219,7 +246,7 @@ impl TokenVerifier {
         (validation.validate_exp, validation.validate_aud) = (false, false);
         let token = jsonwebtoken::decode::<Claims>(token, &key.key, &validation)
             .map_err(|error| format!("invalid OAuth token: {error}"))?;
-        let expires_at_ms = self.settings.check(&token.claims, now_ms, self.planted)?;
+        let expires_at_ms = self.settings.check(&token.claims, provider.issuer.as_deref(), now_ms, self.planted)?;
         let (user, mut identity) = self.settings.identity.identify(&token.claims)?;
         self.groups.lock().share(&mut identity.groups);
         Ok(VerifiedToken { user, identity, expires_at_ms })
@@ -251,7 +278,13 @@ impl TokenKey {
 
 impl TokenSettings {
     /// Returns when the token expires.
-    fn check(&self, claims: &Claims, now_ms: i64, planted: Planted<PlantedBug>) -> Result<i64, String> {
+    fn check(
+        &self,
+        claims: &Claims,
+        named_issuer: Option<&str>,
+        now_ms: i64,
+        planted: Planted<PlantedBug>,
+    ) -> Result<i64, String> {
         let skew_ms = i64::from(self.clock_skew_seconds) * 1000;
         let time = |name| match claims.get(name) {
             None => Ok(None),
@@ -268,10 +301,21 @@ impl TokenSettings {
         if time("nbf")?.is_some_and(|not_before| not_before.saturating_sub(skew_ms) > now_ms) {
             return Err("OAuth token that is not valid yet".to_owned());
         }
-        if self.expected_issuer.is_some()
-            && claims.get("iss").and_then(Value::as_str) != self.expected_issuer.as_deref()
+        let issuer = self.expected_issuer.as_deref().or(named_issuer);
+        if !issuer.map_or(self.allow_unverified_issuer, |issuer| claims.get("iss").is_some_and(|given| given == issuer))
         {
             return Err("OAuth token of another issuer".to_owned());
+        }
+        if self.is_for_service_accounts {
+            let subject = claims.get("sub").and_then(Value::as_str).unwrap_or_default();
+            if !subject.starts_with(service_account::PREFIX) {
+                return Err("token that does not belong to a ServiceAccount".to_owned());
+            }
+            if (expires_at_ms - issued_at_ms.min(now_ms + skew_ms)) / 1000 > service_account::MAX_TOKEN_SECONDS {
+                return Err(format!(
+                    "token of {subject:?} that is valid for more than two days; set expirationSeconds: 86400"
+                ));
+            }
         }
         let audience = claims.get("aud").and_then(strings).unwrap_or_default();
         if !self.expected_audience.is_empty()
