@@ -42,7 +42,7 @@ use crate::config::Config;
 use crate::coordination::ConfiguredLease;
 use crate::error::StartError;
 use crate::host_resources::HostResources;
-use crate::serving;
+use crate::{audit_output, serving};
 
 pub use self::running::RunningBroker;
 use self::sockets::{Addresses, Sockets};
@@ -113,6 +113,7 @@ async fn start_process(
     let peers = peers::new(&process, &storage, controller.clone())?;
     let broker = new_broker(&process, &addresses, controller, peers, folder, tiering);
     log_levels::follow_metadata(&process, &broker);
+    process.spawn("audit log", Arc::clone(&broker.clients.audit).run(process.stopped.clone()));
     let requests = request_budget(&process);
     if let Some(socket) = http {
         http::start(socket, &process, &broker, &requests);
@@ -174,6 +175,7 @@ fn new_broker(
         coordinator_memory: process.memory.coordinators,
         fetcher_budget: process.fetcher_budget(),
         tiers_new_topics: process.config.tiers_new_topics,
+        audit: Some(audit_output::options(&process.config, process.memory.audit_summaries)),
         folder: Arc::new(folder),
         runtime: process.runtime.clone(),
         health: Arc::clone(&process.health),

@@ -88,6 +88,8 @@
 //!   format: json                         # text (default) or json
 //!   level: info                          # in the syntax of RUST_LOG
 //!   levelFile: /etc/odradek/log-level    # replaces the level while it exists; read again when it changes
+//! audit:                                 # optional; lines of JSON on the standard output
+//!   level: All                           # Off, Changes or All; default: All with an authorizer, otherwise Changes
 //! config:                                # optional; Kafka's broker settings; values are text, numbers or booleans
 //!   auto.create.topics.enable: false
 //! ```
@@ -115,6 +117,7 @@ pub use odradek_net::tls::ClientAuth;
 pub use odradek_objects::{StoreConfig, StoreUrl};
 pub use odradek_security::principal_mapping::PrincipalMapping;
 pub use odradek_security::sasl::{SaslMechanism, ScramMechanism};
+pub use odradek_server::audit::AuditLevel;
 pub use restore::RestoreFrom;
 
 /// Maximum size of the configuration file, a thousand times the usual size.
@@ -181,6 +184,7 @@ pub struct Config {
     pub boot_id_file: PathBuf,
     /// Log output.
     pub log: LogConfig,
+    pub audit: AuditConfig,
     /// Kafka's broker settings.
     pub settings: BrokerSettings,
     /// Whether each new topic is tiered if it can be. Only `make check-tiered` uses this, so it is not in the file.
@@ -252,6 +256,17 @@ pub struct LogConfig {
     pub level_file: Option<PathBuf>,
 }
 
+/// What the audit log records, and where.
+#[derive(Debug, Clone, Default, Deserialize)]
+#[serde(rename_all = "camelCase", deny_unknown_fields)]
+pub struct AuditConfig {
+    /// `None` for `All` with an authorizer, and otherwise `Changes`.
+    pub level: Option<AuditLevel>,
+    /// Whether the lines go to the log at the level `info`, because the standard output has another use. Not in the file.
+    #[serde(skip)]
+    pub uses_log: bool,
+}
+
 /// Format of a log line.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "camelCase")]
@@ -286,6 +301,8 @@ struct File {
     boot_id_file: Option<PathBuf>,
     #[serde(default)]
     log: LogConfig,
+    #[serde(default)]
+    audit: AuditConfig,
     #[serde(default)]
     config: BTreeMap<String, Scalar>,
 }
@@ -396,6 +413,7 @@ impl Config {
             worker_threads: file.worker_threads,
             boot_id_file: file.boot_id_file.unwrap_or_else(|| KERNEL_BOOT_ID.into()),
             log: file.log,
+            audit: file.audit,
             settings: BrokerSettings::parse(given)?,
             tiers_new_topics: false,
             version: "",

@@ -10,6 +10,7 @@
 //! ports. They are public because the simulation runs them too.
 //!
 //! This crate must not parse or answer requests, which is the job of `odradek-server`.
+mod audit_output;
 mod broker;
 mod capacity;
 mod cluster_secret;

@@ -21,6 +21,8 @@ pub struct MemoryPlan {
     pub tiering: usize,
     /// For the responses of replica fetchers. It decides whether a leader gets more than one fetcher.
     pub fetchers: usize,
+    /// For the summaries of the audit log. Their lines may need as much again while its output is blocked.
+    pub audit_summaries: usize,
     /// Maximum number of connections whose clients have not authenticated themselves.
     pub new_connections: usize,
     /// Maximum number of connections of clients, unless `max.connections` is set.
@@ -60,6 +62,8 @@ impl MemoryPlan {
         Self {
             requests: part,
             private_requests: 16 << 20,
+            // About 12,000 summaries with 256 MiB, and 200,000 at most.
+            audit_summaries: (limit / 64).clamp(4 << 20, 64 << 20) as usize,
             reads: part,
             waiting_fetches,
             coordinators,

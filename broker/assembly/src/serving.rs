@@ -51,6 +51,7 @@ pub async fn end(
     if is_clean && tokio::time::timeout(DRAIN_TIMEOUT, connections.wait()).await.is_err() {
         tracing::warn!("timed out while waiting for requests in flight; closing their connections");
     }
+    broker.clients.audit.flush().await;
     broker.cluster.controller.stop(hand_over).await;
     if broker.platform.failure.reason().is_none() {
         let broker = Arc::clone(broker);

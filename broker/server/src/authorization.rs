@@ -11,15 +11,17 @@
 use std::net::IpAddr;
 use std::sync::{Arc, Weak};
 
+use odradek_audit::{Activity, EventType, Fields};
 use odradek_groups::{Requester, TopicPermissions};
 use odradek_metadata::Image;
 use odradek_model::{Principal, TopicId};
-use odradek_net::{ConnectionContext, CurrentToken};
-use odradek_security::acl::{AclIndex, Action, AuthorizerSettings, CLUSTER_NAME, Operation, ResourceType};
+use odradek_net::{ConnectionContext, CurrentToken, shortened_name};
+use odradek_security::acl::{AclIndex, Action, AuthorizerSettings, CLUSTER_NAME, Decision, Operation, ResourceType};
 use odradek_security::sasl::TokenIdentity;
-use odradek_wire::{ErrorCode, Request};
+use odradek_wire::{ErrorCode, Request, RequestHeader};
 use uuid::Uuid;
 
+use crate::audit::{self, resource_name};
 use crate::broker::Broker;
 use crate::cluster::BROKER_PRINCIPAL_KIND;
 
@@ -35,6 +37,9 @@ struct Client {
     connection: ConnectionContext,
     /// All decisions about a request have the same groups.
     token: Option<Arc<TokenIdentity>>,
+    /// The name of the request's API, for the audit log.
+    api: &'static str,
+    via: Option<String>,
 }
 
 impl Client {
@@ -49,15 +54,31 @@ fn groups_of(token: Option<&TokenIdentity>) -> &[String] {
 }
 
 impl Access {
-    /// The permissions of the client at the other end of a connection.
-    pub(crate) fn of(broker: &Arc<Broker>, connection: &ConnectionContext) -> Self {
+    /// The permissions of the client at the other end of a connection. The audit log names `api` in a denial.
+    pub(crate) fn of(broker: &Arc<Broker>, connection: &ConnectionContext, api: &'static str) -> Self {
+        Self::new(broker, connection, api, None)
+    }
+
+    /// The permissions for the request with this header.
+    pub(crate) fn of_request(broker: &Arc<Broker>, connection: &ConnectionContext, header: &RequestHeader) -> Self {
+        Self::new(broker, connection, header.key.name(), header.via.as_deref())
+    }
+
+    fn new(broker: &Arc<Broker>, connection: &ConnectionContext, api: &'static str, via: Option<&str>) -> Self {
         let is_trusted = connection.authenticated_peer().is_some()
             || matches!(connection.principal().kind.as_str(), BROKER_PRINCIPAL_KIND | Principal::OPERATOR);
         if is_trusted || broker.settings.authorizer().is_none() {
             return Self(None);
         }
         let (broker, image, connection) = (Arc::clone(broker), broker.image(), connection.clone());
-        Self(Some(Arc::new(Client { broker, image, token: connection.token.get(), connection })))
+        Self(Some(Arc::new(Client {
+            broker,
+            image,
+            token: connection.token.get(),
+            connection,
+            api,
+            via: via.map(shortened_name),
+        })))
     }
 
     /// Whether everything is allowed.
@@ -114,6 +135,25 @@ impl Access {
         let Some(client) = &self.0 else { return };
         client.broker.metrics.authorization_failures.inc();
         let (clients, connection) = (&client.broker.clients, &client.connection);
+        let activity =
+            Activity { kind: EventType::Denied, action: client.api, resource: resource_name(resource), name };
+        client.broker.clients.audit.record_denial(
+            audit::Requester { connection, via: client.via.as_deref() },
+            &activity,
+            || {
+                let action = client.action(operation, resource, name);
+                let acl = match client
+                    .broker
+                    .settings
+                    .authorizer()
+                    .map(|settings| settings.decide(client.image.acls(), &action))
+                {
+                    Some(Decision::Denied(acl)) => Some(acl.to_string()),
+                    _ => None,
+                };
+                Fields::default().text("operation", &format!("{operation:?}")).optional_text("acl", acl.as_deref())
+            },
+        );
         let is_first = !connection.account().is_common() && clients.denied_accounts.admit((), &connection.flow());
         if let Some(suppressed) = clients.denials.admit().or(is_first.then_some(0)) {
             tracing::info!(
@@ -225,23 +265,15 @@ pub(crate) enum Authorization<T> {
     Refused(T),
 }
 
+/// Changes a response before it is sent.
+pub(crate) type Completion<T> = Box<dyn FnOnce(&mut T) + Send>;
+
 /// Completes the response to the rest of a request.
 pub(crate) struct Refusals<T> {
-    complete: Box<dyn FnOnce(&mut T) + Send>,
-    /// Whether the client may use a part of the request.
-    has_rest: bool,
-}
-
-impl<T> Refusals<T> {
     /// Removes what the client may not see from the response, and adds the refused parts of the request.
-    pub(crate) fn complete(self, response: &mut T) {
-        (self.complete)(response);
-    }
-
+    pub(crate) complete: Completion<T>,
     /// Whether the client may use a part of the request.
-    pub(crate) fn has_rest(&self) -> bool {
-        self.has_rest
-    }
+    pub(crate) has_rest: bool,
 }
 
 /// The items of a request that its client may not use.

@@ -29,6 +29,7 @@ use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
+use crate::audit::{Audit, AuditOptions};
 use crate::client_quotas::ClientQuotas;
 use crate::clients::Clients;
 use crate::cluster::{Cluster, ClusterParts};
@@ -74,7 +75,7 @@ pub struct Broker {
     pub fetch_sessions: Arc<FetchSessions>,
     pub client_quotas: Arc<ClientQuotas>,
     pub limits: RequestLimits,
-    /// The connected clients, and the metrics that they push.
+    /// The connected clients, their audit log, and the metrics that they push.
     pub clients: Clients,
     /// Uploads records to the object store and reads them back. `None` if the broker has no store.
     pub tiering: Option<Arc<Tiering>>,
@@ -127,6 +128,8 @@ pub struct BrokerParts {
     pub tiering: Option<TieringOptions>,
     /// Whether each new topic is tiered if it can be, so that the tests of ordinary topics can check tiered storage.
     pub tiers_new_topics: bool,
+    /// `None` for a broker without an audit log.
+    pub audit: Option<AuditOptions>,
 }
 
 impl BrokerParts {
@@ -184,8 +187,10 @@ impl Broker {
             })
         });
         let reader = TieredReader::new(tiering.as_deref());
-        let clients = Clients::new(&cluster.id, &settings, &clock, &metrics);
-        let topic_creator = Arc::new(TopicCreator::new(&cluster, &settings, &random, parts.tiers_new_topics));
+        let audit = Audit::new(parts.audit, (&cluster.id, id), &clock, random.as_ref(), &metrics);
+        let clients = Clients::new(&cluster.id, &settings, audit, &clock, &metrics);
+        let topic_creator =
+            Arc::new(TopicCreator::new(&cluster, &clients.audit, &settings, &random, parts.tiers_new_topics));
         let groups = Groups::new(&settings, coordinator_memory, Arc::clone(&clock), runtime.clone());
         let lag = Arc::new(ConsumerLag::new(&replicas, &groups.coordinators, &peers, reader.clone()));
         let transactions = Arc::new(Transactions::new(TransactionsParts {

@@ -28,11 +28,14 @@ use self::configuration::Configuration;
 use self::connections::Connections;
 pub use self::exporter::Exporter;
 pub(crate) use self::list::ClientQuery;
+use crate::audit::Audit;
 use crate::metrics::Metrics;
 
 /// What a broker knows about its clients.
 #[derive(Debug)]
 pub struct Clients {
+    /// Records what they do.
+    pub audit: Arc<Audit>,
     pub exporter: Arc<Exporter>,
     pub(crate) connections: Connections,
     /// Limits the log lines about requests that ACLs deny.
@@ -51,10 +54,12 @@ impl Clients {
     pub(crate) fn new(
         cluster_id: &ClusterId,
         settings: &Arc<BrokerSettings>,
+        audit: Audit,
         clock: &Arc<dyn Clock>,
         metrics: &Arc<Metrics>,
     ) -> Self {
         Self {
+            audit: Arc::new(audit),
             exporter: Arc::new(Exporter::new(Arc::clone(clock), Arc::clone(metrics))),
             connections: Connections::default(),
             denials: LogRateLimiter::default(),

@@ -3,12 +3,14 @@
 //! handler of its API key and encodes the response.
 //!
 //! - `api_table`: the handler and the properties of each API.
+//! - `audited_changes`: changes wait for their lines in the audit log.
 //! - `forwarding`: requests that only the controller can answer.
 //! - `private`: requests of other brokers and of the operator.
 //! - `request_meter`: the time that requests take, for clients with a quota for it.
 //! - `restore_gate`: keeps clients out while the cluster is restored from a backup.
 //! - `sasl`: the authentication of clients.
 mod api_table;
+mod audited_changes;
 mod forwarding;
 mod private;
 mod refused_request;
@@ -38,6 +40,7 @@ use odradek_wire::{
 use tokio::net::TcpListener;
 
 use self::api_table::{AnsweredBy, Api};
+use self::audited_changes::Handler;
 use self::request_meter::RequestMeter;
 use crate::authorization::{Access, Authorization, Authorize};
 use crate::broker::Broker;
@@ -47,7 +50,12 @@ use crate::queues::leader::holds_jobs;
 use crate::request::{HandlerOutcome, PreparedResponse, RequestContext};
 use crate::request_threads;
 
-type Handler<R> = fn(&Arc<Broker>, &RequestContext<'_>, R) -> HandlerOutcome<<R as Request>::Response>;
+/// Runs a handler within the lines of the audit log, as [`audited_changes::start`] does.
+type Audited<R> =
+    fn(&Arc<Broker>, &RequestContext<'_>, R, Handler<R>, bool) -> HandlerOutcome<<R as Request>::Response>;
+
+/// The field `action` in the audit log for a login without SASL.
+const CERTIFICATE_LOGIN: &str = "TLS";
 
 /// Handles Kafka's requests to a broker and, on the private listener, those of other brokers.
 #[derive(Debug, Clone)]
@@ -66,6 +74,7 @@ impl Dispatcher {
     fn run<R: Authorize>(
         &self,
         handler: Handler<R>,
+        audited: Option<Audited<R>>,
         mut request: ParsedRequest,
         connection: &ConnectionContext,
     ) -> StartedRequest {
@@ -85,17 +94,18 @@ impl Dispatcher {
             && connection.authenticated_peer().is_none()
             && request_threads::has_long_lists(decoder.allocated());
         if !must_move {
-            return self.handle(handler, request, body, connection);
+            return self.handle(handler, audited, request, body, connection);
         }
         request.is_on_request_thread = true;
         let (this, owned) = (self.clone(), connection.clone());
-        self.start_on_request_thread(connection, Box::new(move || this.handle(handler, request, body, &owned)))
+        self.start_on_request_thread(connection, Box::new(move || this.handle(handler, audited, request, body, &owned)))
     }
 
     /// Checks the permissions of the client. Then handles the request, or forwards it.
     fn handle<R: Authorize>(
         &self,
         handler: Handler<R>,
+        audited: Option<Audited<R>>,
         request: ParsedRequest,
         mut body: R,
         connection: &ConnectionContext,
@@ -103,7 +113,7 @@ impl Dispatcher {
         let header = &request.header;
         let (key, version) = (header.key, header.version);
         let requires_controller = Api::of(key).answered_by == AnsweredBy::Controller;
-        let access = Access::of(&self.broker, connection);
+        let access = Access::of_request(&self.broker, connection, header);
         let timed = TimedRequest::of(key, connection.authenticated_peer().is_some());
         let reply = ReplyTo { timed: timed.map(|timed| (timed, request.received)), ..ReplyTo::new(header) };
         let metrics = &self.broker.metrics;
@@ -113,9 +123,9 @@ impl Dispatcher {
             match body.authorize(&access, version) {
                 Authorization::Granted => None,
                 // The controller would do nothing.
-                Authorization::Partly(refusals) if !refusals.has_rest() && requires_controller => {
+                Authorization::Partly(refusals) if !refusals.has_rest && requires_controller => {
                     let mut response = R::Response::default();
-                    refusals.complete(&mut response);
+                    (refusals.complete)(&mut response);
                     return StartedRequest::Complete(reply.encode(response.into(), metrics));
                 }
                 Authorization::Partly(refusals) => Some(refusals),
@@ -129,9 +139,12 @@ impl Dispatcher {
             return forwarding::forward(self, request, connection);
         }
         let context = RequestContext { version, header, connection, request_bytes: request.bytes.len(), access };
-        let outcome = handler(&self.broker, &context, body);
+        let outcome = match audited {
+            Some(audited) => audited(&self.broker, &context, body, handler, request.is_on_request_thread),
+            None => handler(&self.broker, &context, body),
+        };
         let outcome = match refusals {
-            Some(refusals) => outcome.with_refusals(refusals),
+            Some(refusals) => outcome.completed_by(refusals.complete),
             None => outcome,
         };
         let started = self.respond(outcome, reply, connection, request.is_on_request_thread);
@@ -314,6 +327,9 @@ impl Service for Dispatcher {
         };
         let client_id = request.header.client_id.as_deref().unwrap_or_default();
         if connection.set_client_id(client_id) && *connection.listener != *PRIVATE_LISTENER {
+            if connection.sasl.is_none() && !connection.account().is_common() {
+                self.broker.clients.audit.record_login(connection, CERTIFICATE_LOGIN);
+            }
             self.broker.clients.connections.add(connection, self.broker.platform.clock.now_ms());
         }
         let quotas = &self.broker.client_quotas;
@@ -328,7 +344,7 @@ impl Service for Dispatcher {
     }
 
     fn is_administrator(&self, connection: &ConnectionContext) -> bool {
-        !connection.account().is_common() && Access::of(&self.broker, connection).is_administrator()
+        !connection.account().is_common() && Access::of(&self.broker, connection, "").is_administrator()
     }
 
     async fn must_reconnect(&self, connection: &ConnectionContext) -> CloseReason {
@@ -344,6 +360,16 @@ impl Service for Dispatcher {
 
     fn connection_closed(&self, connection: &ConnectionContext) {
         self.broker.clients.connections.remove(connection);
+        // `sasl` has logged its own failures, with their mechanisms.
+        match connection.end.reason() {
+            Some(CloseReason::TlsFailed) => {
+                self.broker.clients.audit.record_failed_login(connection, CERTIFICATE_LOGIN, None);
+            }
+            Some(CloseReason::AuthenticationFailed) if connection.sasl.is_none() => {
+                self.broker.clients.audit.record_failed_login(connection, CERTIFICATE_LOGIN, None);
+            }
+            _ => {}
+        }
     }
 }
 

@@ -13,6 +13,7 @@
 //! - [`broker`] composes the parts below, and applies new metadata to them.
 //! - [`dispatch`] takes a request from its frame to its handler, and encodes the response.
 //! - `authorization` removes from a request what the client's ACLs deny.
+//! - `changes` describes what a request changes, for the audit log.
 //! - `api` contains the handlers, one file for each API key, and [`request`] defines their input and output.
 //! - `findings` lists damaged replicas, unused directories and the problems of tiered storage for DescribeLogDirs.
 //! - [`http`] serves probes, scrapes and questions about the cluster.
@@ -23,6 +24,7 @@
 //! receives the `Broker`; `tools/tidy` checks that. A part depends only on parts that are above it in this list.
 //!
 //! - [`cluster`] reaches the controller and the other brokers, and tracks which of them can serve clients.
+//! - [`audit`] records who changes, reads and writes what.
 //! - `topic_creation` creates internal topics, and the topics that clients use before they exist.
 //! - [`groups`] holds the group coordinators.
 //! - [`transactions`] holds the transaction coordinators, sends markers and verifications, and allocates producer ids.
@@ -55,8 +57,10 @@
 //! This crate must not depend on how a broker is assembled (the configuration file, threads and signals, which belong
 //! to `odradek-assembly`), nor on real files.
 mod api;
+pub mod audit;
 mod authorization;
 pub mod broker;
+mod changes;
 pub mod client_quotas;
 pub mod clients;
 pub mod cluster;

@@ -57,6 +57,16 @@ pub struct ShareMetrics {
     pub fetches_at_range_limit: Counter,
 }
 
+/// Metrics of the audit log.
+#[derive(Debug, Default)]
+pub(crate) struct AuditMetrics {
+    /// 1 while a write to the output takes longer than a change may wait.
+    pub(crate) is_blocked: Gauge,
+    pub(crate) lost_events: Counter,
+    /// Requests that were not executed because their changes could not be logged.
+    pub(crate) rejected_changes: Counter,
+}
+
 /// What has become of the metrics that clients push. All counters but the first one count data points.
 #[derive(Debug, Default)]
 pub(crate) struct PushCounters {
@@ -102,6 +112,7 @@ pub struct Metrics {
     pub transactions: TransactionMetrics,
     pub share: ShareMetrics,
     pub(crate) pushed: PushCounters,
+    pub(crate) audit: AuditMetrics,
     /// The label and the number of requests, by API key.
     pub(crate) requests: BTreeMap<i16, (&'static str, Counter)>,
     pub(crate) request_times: RequestTimes,

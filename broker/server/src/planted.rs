@@ -22,4 +22,6 @@ pub enum PlantedBug {
     EnvelopeWithoutGroups,
     /// A connection keeps the groups of its first token after a reauthentication.
     OldGroupsKept,
+    /// A change is executed before its first line in the audit log is written.
+    BegunWrittenLate,
 }

@@ -10,7 +10,7 @@ use odradek_net::budget::Charge;
 use odradek_net::{CloseReason, ConnectionContext, Flow};
 use odradek_wire::RequestHeader;
 
-use crate::authorization::{Access, Refusals};
+use crate::authorization::{Access, Completion};
 
 /// What each connection may have in memory anyway (docs/design/memory.md, "A broker").
 const MAX_SMALL_RESPONSE_BYTES: usize = 64 << 10;
@@ -101,22 +101,22 @@ impl<T> HandlerOutcome<T> {
         if is_expensive { Self::Expensive(Box::new(work)) } else { work() }
     }
 
-    /// Adds the refused parts of the request to the response.
-    pub(crate) fn with_refusals(self, refusals: Refusals<T>) -> Self
+    /// Passes the response to `complete`, for example to add the refused parts of the request.
+    pub(crate) fn completed_by(self, complete: Completion<T>) -> Self
     where
         T: 'static,
     {
-        fn add<T>(refusals: Refusals<T>, mut response: PreparedResponse<T>) -> PreparedResponse<T> {
-            refusals.complete(&mut response.response);
+        fn add<T>(complete: Completion<T>, mut response: PreparedResponse<T>) -> PreparedResponse<T> {
+            complete(&mut response.response);
             response
         }
         match self {
-            Self::Ready(response) => Self::Ready(add(refusals, response)),
-            Self::Pending(future) => Self::Pending(Box::pin(async move { add(refusals, future.await) })),
-            Self::Expensive(work) => Self::Expensive(Box::new(move || work().with_refusals(refusals))),
-            Self::Starting(future) => Self::Starting(Box::pin(async move { future.await.with_refusals(refusals) })),
+            Self::Ready(response) => Self::Ready(add(complete, response)),
+            Self::Pending(future) => Self::Pending(Box::pin(async move { add(complete, future.await) })),
+            Self::Expensive(work) => Self::Expensive(Box::new(move || work().completed_by(complete))),
+            Self::Starting(future) => Self::Starting(Box::pin(async move { future.await.completed_by(complete) })),
             Self::PendingOutcome(future) => {
-                Self::PendingOutcome(Box::pin(async move { future.await.with_refusals(refusals) }))
+                Self::PendingOutcome(Box::pin(async move { future.await.completed_by(complete) }))
             }
             // Closing the connection is the only way to report the error.
             Self::NoResponse | Self::PendingWithoutResponse(_) => Self::Close(CloseReason::FailedWithoutAcks),

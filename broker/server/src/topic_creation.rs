@@ -2,11 +2,12 @@
 //! Creates topics automatically: the topics that clients request before they exist (`auto.create.topics.enable`), and
 //! the internal topics of coordinators.
 //!
-//! This part needs the [`Cluster`], through which it reaches the controller, and the settings of the internal topics.
+//! This part needs the [`Cluster`], through which it reaches the controller, the audit log, and the settings of the internal topics.
 use std::collections::HashSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use odradek_audit::Fields;
 use odradek_metadata::{BrokerSettings, CreateTopics, NewTopic};
 use odradek_model::{
     Account, Allowances, CoordinatorKind, MANAGED_TOPICS, TopicDefaults, TopicId, TopicName, TopicOverrides,
@@ -17,11 +18,12 @@ use odradek_net::log_rate_limiter::LogRateLimiter;
 use odradek_peers::PRIVATE_LISTENER;
 use odradek_platform::clock::Random;
 use odradek_platform::failure::catch_panic;
-use odradek_wire::ErrorCode;
 use odradek_wire::messages::{CreatableTopic, CreatableTopicConfig, CreateTopicsRequest};
+use odradek_wire::{ApiKey, ErrorCode};
 use parking_lot::Mutex;
 use tokio_util::sync::CancellationToken;
 
+use crate::audit::{Audit, ChangeSet, Resource, Results};
 use crate::cluster::Cluster;
 use crate::coordinator_kinds::CoordinatorDescription;
 
@@ -40,6 +42,7 @@ pub(crate) struct TopicCreator {
     /// Limits the warnings about internal topics that cannot be created.
     internal_topic_failures: LogRateLimiter,
     cluster: Arc<Cluster>,
+    audit: Arc<Audit>,
     settings: Arc<BrokerSettings>,
     random: Arc<dyn Random>,
     tiers_new_topics: bool,
@@ -48,6 +51,7 @@ pub(crate) struct TopicCreator {
 impl TopicCreator {
     pub(crate) fn new(
         cluster: &Arc<Cluster>,
+        audit: &Arc<Audit>,
         settings: &Arc<BrokerSettings>,
         random: &Arc<dyn Random>,
         tiers_new_topics: bool,
@@ -56,6 +60,7 @@ impl TopicCreator {
             auto_creations: Mutex::new((HashSet::new(), Allowances::new(MAX_AUTO_CREATIONS))),
             internal_topic_failures: LogRateLimiter::default(),
             cluster: Arc::clone(cluster),
+            audit: Arc::clone(audit),
             settings: Arc::clone(settings),
             random: Arc::clone(random),
             tiers_new_topics,
@@ -73,16 +78,37 @@ impl TopicCreator {
         CreateTopics { topics, validate_only, placement_seed: self.random.number() }
     }
 
+    /// Runs `create` between the two lines of the audit log for a topic that a request of `client` creates as a side effect.
+    ///
+    /// # Errors
+    /// Fails, and does not run `create`, if the first line cannot be written.
+    pub(crate) async fn audited<T>(
+        &self,
+        client: &ConnectionContext,
+        name: &str,
+        create: impl Future<Output = T>,
+    ) -> Result<T, (ErrorCode, String)> {
+        let mut changes = ChangeSet::new(ApiKey::CreateTopics);
+        changes.add(&Resource::new("topic", name), &Fields::default().flag("automatic"));
+        let running = self.audit.begin(client.into(), changes).await?;
+        let outcome = create.await;
+        let mut results = Results::default();
+        if self.cluster.metadata.image().topic(name).is_some() {
+            results.set_default(ErrorCode::None.code());
+        }
+        running.finish(results);
+        Ok(outcome)
+    }
+
     /// A random topic id, which is none of the ids that Kafka reserves.
     pub(crate) fn new_topic_id(&self) -> TopicId {
         TopicId(self.random.uuid())
     }
 }
 
-/// Creates a topic in the background (`auto.create.topics.enable`). The topic is charged to the account of `client`, or
-/// else to the common account.
-pub(crate) fn auto_create_topic(creator: &Arc<TopicCreator>, client: Option<&ConnectionContext>, name: &str) {
-    let account = client.map(ConnectionContext::account).unwrap_or_default();
+/// Creates a topic in the background (`auto.create.topics.enable`). The topic is charged to the account of `client`.
+pub(crate) fn auto_create_topic(creator: &Arc<TopicCreator>, client: &ConnectionContext, name: &str) {
+    let account = client.account();
     {
         let (names, allowances) = &mut *creator.auto_creations.lock();
         if names.contains(name) || allowances.try_take(&account, 1).is_err() {
@@ -90,12 +116,15 @@ pub(crate) fn auto_create_topic(creator: &Arc<TopicCreator>, client: Option<&Con
         }
         names.insert(name.to_owned());
     }
-    let client = client.cloned();
+    let client = client.clone();
     let creator = Arc::clone(creator);
     let name = name.to_owned();
     #[expect(clippy::disallowed_methods, reason = "a panic ends only this creation")]
     tokio::spawn(async move {
-        let _ = catch_panic(create_topic(&creator, client.as_ref(), &name, -1, -1, Vec::new())).await;
+        let create = create_topic(&creator, Some(&client).filter(|_| !account.is_common()), &name, -1, -1, Vec::new());
+        if let Ok(Err((_, error))) = Box::pin(catch_panic(creator.audited(&client, &name, create))).await {
+            log_refusal(&creator, &name, &error);
+        }
         let (names, allowances) = &mut *creator.auto_creations.lock();
         names.remove(&name);
         allowances.release(&account, 1);

@@ -11,7 +11,9 @@ use std::path::Path;
 
 use anyhow::ensure;
 use bytes::Bytes;
-use odradek_assembly::config::{Config, Coordination, KERNEL_BOOT_ID, ListenerConfig, LogConfig, settings};
+use odradek_assembly::config::{
+    AuditConfig, Config, Coordination, KERNEL_BOOT_ID, ListenerConfig, LogConfig, settings,
+};
 use odradek_assembly::{HostResources, RunningBroker, StartError};
 use odradek_harness::{TIMEOUT, eventually_async};
 use odradek_records::{BatchBuilder, BatchOptions};
@@ -54,6 +56,7 @@ pub(crate) fn config(folder: &Path, given: &[(&str, &str)]) -> Config {
         log: LogConfig::default(),
         settings: settings(all).unwrap(),
         tiers_new_topics: false,
+        audit: AuditConfig { level: None, uses_log: true, ..AuditConfig::default() },
         version: "1.2.3",
     }
 }

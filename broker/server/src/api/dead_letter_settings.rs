@@ -8,7 +8,7 @@ use odradek_metadata::{
     SettingOperation, SettingsResource, creates_dead_letter_topic,
 };
 use odradek_model::{DEAD_LETTER_TOPIC, TopicId};
-use odradek_net::Flow;
+use odradek_net::{ConnectionContext, Flow};
 use odradek_security::acl::{CLUSTER_NAME, Operation, ResourceType};
 use odradek_wire::ErrorCode;
 use tokio::time::{Instant, timeout_at};
@@ -26,6 +26,7 @@ use crate::request::RequestContext;
 pub(super) struct Administrator {
     pub(super) client: Flow,
     pub(super) access: Access,
+    connection: ConnectionContext,
     /// The value for one of the [`DEAD_LETTER_AUTHORS`]. `None` if ACLs do not apply to the client.
     author: Option<String>,
     quota: Option<QuotaClient>,
@@ -38,6 +39,7 @@ impl Administrator {
         Self {
             client: context.client(),
             access: context.access.clone(),
+            connection: context.connection.clone(),
             author: (!context.access.is_unlimited()).then(|| letter_author::encode(context.connection)),
             quota: broker.client_quotas.administrator(context.connection, context.client_id()),
             deadline: Instant::now() + 2 * client::TIMEOUT,
@@ -150,7 +152,13 @@ impl Administrator {
             ],
         };
         let command = broker.topic_creator.command(vec![topic], validate_only);
-        match broker.cluster.execute_creation(Some(self.client.clone()), command, i32::MAX).await.as_deref() {
+        let create = broker.cluster.execute_creation(Some(self.client.clone()), command, i32::MAX);
+        let created = if validate_only {
+            create.await
+        } else {
+            broker.topic_creator.audited(&self.connection, name, create).await?
+        };
+        match created.as_deref() {
             Err(error) => refuse(controller_code(error), &error.to_string()),
             Ok([(_, Err(error))]) if !matches!(error, CreateTopicError::AlreadyExists { .. }) => {
                 refuse(ErrorCode::InvalidConfig, &error.to_string())

@@ -27,7 +27,7 @@ use odradek_partition::WaitError;
 use odradek_replication::IncludedPartitions;
 use odradek_replication_tasks::RequestWait;
 use odradek_wire::messages::{FetchRequest, FetchResponse, FetchableTopicResponse, NodeEndpoint, PartitionData};
-use odradek_wire::{ErrorCode, Records};
+use odradek_wire::{ApiKey, ErrorCode, Records};
 use tokio::sync::Notify;
 use tokio::task::yield_now;
 use tokio::time::{Instant, sleep, sleep_until};
@@ -184,6 +184,12 @@ fn finish(broker: &Broker, fetch: &ResolvedFetch, read: ReadResult) -> PreparedR
         count(fetch, &partitions, is_chosen_for_rack(broker, rack));
     } else if broker.platform.planted.has(PlantedBug::CopiesCountedAsLoad) {
         count(fetch, &partitions, false);
+    }
+    if let Some(connection) = fetch.audited.as_ref().filter(|_| outcome.included != IncludedPartitions::None) {
+        let delivered = fetch.partitions.iter().zip(&partitions).filter_map(|(partition, data)| {
+            Some((partition.replica.as_ref().ok()?.topic.as_str(), data.records.as_ref()?.len()))
+        });
+        broker.clients.audit.record_reads(connection, ApiKey::Fetch, delivered);
     }
     let response = FetchResponse {
         throttle_time_ms: fetch.account.throttle.time_ms(),

@@ -32,7 +32,7 @@ pub(crate) fn handle(
 ) -> HandlerOutcome<MetadataResponse> {
     let (version, listener) = (context.version, Arc::clone(&context.connection.listener));
     let access = context.access.clone();
-    let creator = (!context.connection.account().is_common()).then(|| context.connection.clone());
+    let creator = context.connection.clone();
     let topics = selected_topics(&request, version);
     let image = broker.image();
     let is_large = topics.partitions(&image) > FEW_PARTITIONS;
@@ -42,7 +42,7 @@ pub(crate) fn handle(
         let broker = Arc::clone(&broker);
         move |image: Arc<Image>| {
             let respond = move || {
-                HandlerOutcome::ready(respond(&broker, &image, version, &listener, &access, creator.as_ref(), &request))
+                HandlerOutcome::ready(respond(&broker, &image, version, &listener, &access, &creator, &request))
             };
             if is_large { HandlerOutcome::Expensive(Box::new(respond)) } else { respond() }
         }
@@ -79,7 +79,7 @@ fn respond(
     version: i16,
     listener: &str,
     access: &Access,
-    creator: Option<&ConnectionContext>,
+    creator: &ConnectionContext,
     request: &MetadataRequest,
 ) -> MetadataResponse {
     let mut response = MetadataResponse {
@@ -182,8 +182,8 @@ struct View<'a> {
     version: i16,
     listener: &'a str,
     access: &'a Access,
-    /// The client, if topics that it creates automatically are charged to its own account.
-    creator: Option<&'a ConnectionContext>,
+    /// The client, for the topics that it creates automatically.
+    creator: &'a ConnectionContext,
 }
 
 impl View<'_> {

@@ -8,11 +8,11 @@ use std::sync::Arc;
 use odradek_groups as groups;
 use odradek_model::TopicId;
 use odradek_security::acl::Operation;
-use odradek_wire::ErrorCode;
 use odradek_wire::messages::{
     OffsetCommitRequest, OffsetCommitRequestTopic, OffsetCommitResponse, OffsetCommitResponsePartition,
     OffsetCommitResponseTopic,
 };
+use odradek_wire::{ApiKey, ErrorCode};
 use uuid::Uuid;
 
 use super::{charge_repeated_group_name, handle_group_request};
@@ -89,9 +89,11 @@ pub(crate) fn handle(
         .collect();
     let partitions = topics.iter().map(|topic| topic.partitions.len()).sum();
     let throttle_time_ms = charge_repeated_group_name(broker, context, &request.group_id, partitions);
+    let generation_id = request.generation_id_or_member_epoch;
+    broker.clients.audit.record_commit(context.connection, ApiKey::OffsetCommit, &request.group_id, generation_id);
     let commit = groups::OffsetCommit {
         group_id: (*request.group_id).into(),
-        generation_id: request.generation_id_or_member_epoch,
+        generation_id,
         member_id: (*request.member_id).into(),
         group_instance_id: request.group_instance_id.as_deref().map(Into::into),
         retention_time_ms: request.retention_time_ms,

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use odradek_log::{AppendError as LogAppendError, LogAppendInfo};
-use odradek_model::{ProducerId, ProducerIdAndEpoch, TopicId, TopicIdPartition};
+use odradek_model::{ProducerId, ProducerIdAndEpoch, TopicId, TopicIdPartition, TopicName};
 use odradek_net::direct_wake::wake_directly;
 use odradek_net::shared_limit::LimitPermit;
 use odradek_net::{CloseReason, ConnectionContext};
@@ -234,12 +234,13 @@ fn append(validation: Validation, client: Producer, connection: &ConnectionConte
     // With `acks=0`, a failed write has to close the connection before the next request starts.
     let may_defer = acks != Acks::None && transactional_id.is_none();
     let defers = may_defer && connection.writes.try_defer(|| hash_partitions(&batches));
-    let mut has_failed = false;
+    let (mut has_failed, is_audited) = (false, broker.clients.audit.logs_uses(connection));
     let mut waiting = Vec::new();
     let mut responses = Vec::with_capacity(topics.len());
     let mut batches = batches.into_iter();
     for (topic_at, topic) in topics.into_iter().enumerate() {
         let mut partition_responses = Vec::with_capacity(topic.partition_data.len());
+        let mut written: Option<(TopicName, usize)> = None;
         for (partition_at, (data, batch)) in topic.partition_data.iter().zip(batches.by_ref()).enumerate() {
             let mut permit = None;
             let batch = batch.and_then(|batch| {
@@ -252,6 +253,9 @@ fn append(validation: Validation, client: Producer, connection: &ConnectionConte
             let outcome = batch
                 .and_then(|batch| Appending::start(batch, connection, transactional_id, version, acks, now_ms, defers));
             let response = outcome.map_or_else(Some, |mut appending| {
+                if is_audited {
+                    written.get_or_insert_with(|| (appending.replica.topic.clone(), 0)).1 += appending.bytes;
+                }
                 let response = appending.first_result().map(|result| appending.respond(result));
                 if response.is_none() {
                     waiting.push(Waiting { topic_at, partition_at, appending, _permit: permit });
@@ -262,25 +266,13 @@ fn append(validation: Validation, client: Producer, connection: &ConnectionConte
             has_failed |= response.error_code != 0;
             partition_responses.push(response);
         }
+        if let Some((name, bytes)) = written {
+            broker.clients.audit.record_write(connection, &name, bytes);
+        }
         responses.push(TopicProduceResponse { name: topic.name, topic_id: topic.topic_id, partition_responses });
     }
     if acks == Acks::None {
-        // Closing the connection is the only way to report an error.
-        return if has_failed {
-            HandlerOutcome::Close(CloseReason::FailedWithoutAcks)
-        } else if waiting.is_empty() {
-            HandlerOutcome::NoResponse
-        } else {
-            HandlerOutcome::PendingWithoutResponse(Box::pin(async move {
-                for Waiting { mut appending, .. } in waiting {
-                    let result = appending.append.result().await;
-                    if appending.respond(result).error_code != 0 {
-                        return Some(CloseReason::FailedWithoutAcks);
-                    }
-                }
-                None
-            }))
-        };
+        return without_response(has_failed, waiting);
     }
     let mut response = ProduceResponse { responses, ..ProduceResponse::default() };
     // KIP-951.
@@ -320,6 +312,26 @@ fn append(validation: Validation, client: Producer, connection: &ConnectionConte
         response.throttle_time_ms = throttle.time_ms();
         PreparedResponse { waited: waiting_since.elapsed(), ..response.into() }
     })
+}
+
+/// The outcome of a request with `acks=0`.
+fn without_response(has_failed: bool, waiting: Vec<Waiting>) -> HandlerOutcome<ProduceResponse> {
+    // Closing the connection is the only way to report an error.
+    if has_failed {
+        HandlerOutcome::Close(CloseReason::FailedWithoutAcks)
+    } else if waiting.is_empty() {
+        HandlerOutcome::NoResponse
+    } else {
+        HandlerOutcome::PendingWithoutResponse(Box::pin(async move {
+            for Waiting { mut appending, .. } in waiting {
+                let result = appending.append.result().await;
+                if appending.respond(result).error_code != 0 {
+                    return Some(CloseReason::FailedWithoutAcks);
+                }
+            }
+            None
+        }))
+    }
 }
 
 /// Adds the current leaders of partitions that this broker does not lead.

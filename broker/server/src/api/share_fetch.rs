@@ -13,11 +13,11 @@ use std::time::Duration;
 use odradek_groups::MAX_SHARE_PARTITIONS;
 use odradek_model::{TopicId, TopicIdPartition};
 use odradek_share::ShareError;
-use odradek_wire::ErrorCode;
 use odradek_wire::messages::{
     AcquiredRecords, ShareAcquireMode, ShareFetchPartitionData, ShareFetchRequest, ShareFetchResponse,
     ShareFetchableTopicResponse,
 };
+use odradek_wire::{ApiKey, ErrorCode};
 use tokio::time::{Instant, timeout};
 
 use self::acquisition::{Acquisition, Fetch};
@@ -98,6 +98,7 @@ pub(crate) fn handle(
         stopping,
         connection: Arc::clone(&context.connection.end),
     };
+    let audited = broker.clients.audit.logs_uses(context.connection).then(|| Box::new(context.connection.clone()));
     HandlerOutcome::pending(async move {
         let failures = stored.await;
         let mut acquisition = fetch.acquire().await;
@@ -110,6 +111,10 @@ pub(crate) fn handle(
         }
         if !acquisition.deliveries.is_empty() {
             fetch.connection.track_next_response();
+        }
+        if let Some(connection) = audited {
+            let delivered = acquisition.deliveries.values().map(|one| (one.replica.topic.as_str(), one.records.len()));
+            fetch.session.broker.clients.audit.record_reads(&connection, ApiKey::ShareFetch, delivered);
         }
         let mut prepared = respond(&fetch.session, &named, failures, acquisition);
         prepared.response.throttle_time_ms = fetch.account.throttle.time_ms();

@@ -12,7 +12,7 @@ use odradek_wire::messages::{
     TxnOffsetCommitRequest, TxnOffsetCommitRequestTopic, TxnOffsetCommitResponse, TxnOffsetCommitResponsePartition,
     TxnOffsetCommitResponseTopic,
 };
-use odradek_wire::{ErrorCode, Text};
+use odradek_wire::{ApiKey, ErrorCode, Text};
 
 use super::charge_repeated_group_name;
 use crate::authorization::{Access, Authorization, Authorize, refuse};
@@ -56,6 +56,8 @@ pub(crate) fn handle(
 ) -> HandlerOutcome<TxnOffsetCommitResponse> {
     let partitions = request.topics.iter().map(|topic| topic.partitions.len()).sum();
     let throttle_time_ms = charge_repeated_group_name(broker, context, &request.group_id, partitions);
+    let generation = request.generation_id_or_member_epoch;
+    broker.clients.audit.record_commit(context.connection, ApiKey::TxnOffsetCommit, &request.group_id, generation);
     let (broker, version) = (Arc::clone(broker), context.version);
     let account = context.connection.account();
     HandlerOutcome::pending(async move {

@@ -91,6 +91,15 @@ pub(super) fn write(text: &mut Exposition, metrics: &Metrics, recent: &mut Recen
     text.counter(name, "Fetch sessions evicted from the cache").value(metrics.fetch_session_evictions.get());
     text.counter("odradek_authorization_failures_total", "Operations that ACLs denied")
         .value(metrics.authorization_failures.get());
+    text.gauge("odradek_audit_output_blocked", "1 while the audit log cannot be written, so that changes are rejected")
+        .value(metrics.audit.is_blocked.get());
+    text.counter("odradek_audit_lost_events_total", "Events that the audit log has only counted as a gap")
+        .value(metrics.audit.lost_events.get());
+    text.counter(
+        "odradek_audit_rejected_changes_total",
+        "Requests that were rejected because they could not be logged",
+    )
+    .value(metrics.audit.rejected_changes.get());
     text.counter("odradek_schema_validation_refusals_total", "Batches with invalid records for validated topics")
         .value(metrics.schema_refusals.get());
     text.counter("odradek_schema_validation_read_failures_total", "Failed attempts to read _schemas")

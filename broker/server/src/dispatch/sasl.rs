@@ -232,6 +232,8 @@ impl Attempt {
         let Self { mechanism, mut exchange, has_headers, session, connection } = self;
         let (settings, now_ms) = (Arc::clone(&session.settings), broker.platform.clock.now_ms());
         let users = |image| ScramUsers { image, passwords: &settings.passwords };
+        // The client only confirms a refusal, which is logged already.
+        let is_confirmation = exchange.has_refused_token();
         let at_once = exchange.respond_at_once(&token, &users(&broker.image()));
         let (exchange, step) = if let Some(step) = at_once {
             (exchange, step)
@@ -258,11 +260,15 @@ impl Attempt {
         };
         match step {
             SaslStep::Continue(token) => {
+                if exchange.has_refused_token() {
+                    broker.clients.audit.record_failed_login(&connection, mechanism.name(), None);
+                }
                 *session.state() = SaslState::Exchange { mechanism, exchange, has_headers };
                 Answer::Token(token, None)
             }
             SaslStep::Authenticated { response, principal, expires_at_ms, token } => {
                 if let Err(reason) = admit(&broker, &settings, mechanism, &principal, &connection) {
+                    broker.clients.audit.record_failed_login(&connection, mechanism.name(), Some(&principal));
                     connection.set_refusal(reason);
                     return Answer::Refusal(None);
                 }
@@ -274,9 +280,18 @@ impl Attempt {
                     expires_at_ms.map(|end| Duration::from_millis(end.saturating_sub(now_ms).max(0) as u64));
                 let lifetime = [credential, session.settings.max_session].into_iter().flatten().min();
                 session.set_authenticated(mechanism, lifetime);
+                broker.clients.audit.record_login(&connection, mechanism.name());
                 Answer::Token(response, lifetime)
             }
             SaslStep::Refused { response, reason } => {
+                if !is_confirmation {
+                    let user = exchange.claimed_user().filter(|user| broker.image().scram_credentials(user).is_some());
+                    broker.clients.audit.record_failed_login(
+                        &connection,
+                        mechanism.name(),
+                        user.map(Principal::user).as_ref(),
+                    );
+                }
                 connection.set_refusal(format!("{}: {reason}", mechanism.name()));
                 Answer::Refusal(response)
             }

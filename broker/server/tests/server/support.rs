@@ -230,6 +230,7 @@ pub(crate) fn broker_parts(
         coordinator_memory: usize::MAX,
         fetcher_budget: 1,
         tiers_new_topics: false,
+        audit: None,
         folder,
         runtime: runtime.clone(),
         health: Arc::default(),

@@ -5,7 +5,9 @@ use std::net::SocketAddr;
 use std::path::Path;
 use std::time::Duration;
 
-use odradek_assembly::config::{Config, Coordination, KERNEL_BOOT_ID, ListenerConfig, LogConfig, settings};
+use odradek_assembly::config::{
+    AuditConfig, AuditLevel, Config, Coordination, KERNEL_BOOT_ID, ListenerConfig, LogConfig, settings,
+};
 use odradek_assembly::{HostResources, RunningBroker, VirtualProcess};
 use odradek_wire::client::{ClientOptions, Connection};
 use odradek_wire::{AnyRequest, AnyResponse, ApiKey, Decoder, Encoder, RequestHeader, ResponseHeader};
@@ -140,6 +142,7 @@ fn config(folder: &Path) -> Config {
         log: LogConfig::default(),
         settings: settings(given).expect("valid settings"),
         tiers_new_topics: false,
+        audit: AuditConfig { level: Some(AuditLevel::All), uses_log: true, ..AuditConfig::default() },
         version: env!("CARGO_PKG_VERSION"),
     }
 }

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use odradek_model::{BrokerEpoch, BrokerId, LeaderEpoch, Offset, TopicId};
+use odradek_net::ConnectionContext;
 use odradek_partition::{Isolation, PartitionView};
 use odradek_replication_tasks::{Replica, TopicReplicas};
 use odradek_security::acl::Operation;
@@ -45,6 +46,8 @@ pub(super) struct ResolvedFetch {
     pub(super) version: i16,
     pub(super) listener: Arc<str>,
     pub(super) account: FetchAccount,
+    /// The connection, if the audit log records its reads. That includes a client that fetches as a follower.
+    pub(super) audited: Option<Box<ConnectionContext>>,
     /// The consumer, if it may have a quota.
     pub(super) quota_client: Option<QuotaClient>,
     pub(super) reader: TieredReader,
@@ -98,6 +101,7 @@ impl ResolvedFetch {
             version,
             listener: Arc::clone(&context.connection.listener),
             account: FetchAccount::new(context.connection, follower.is_some()),
+            audited: broker.clients.audit.logs_uses(context.connection).then(|| Box::new(context.connection.clone())),
             quota_client,
             reader: broker.reader_for(context.connection.account()).waking(&notify),
             notify,

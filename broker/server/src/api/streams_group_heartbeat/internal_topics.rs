@@ -62,7 +62,7 @@ impl Member {
         if missing.is_empty() {
             return None;
         }
-        let access = Access::of(&self.broker, &self.connection);
+        let access = Access::of(&self.broker, &self.connection, ApiKey::StreamsGroupHeartbeat.name());
         if access.is_visible(Operation::Create, ResourceType::Cluster, CLUSTER_NAME) {
             return None;
         }

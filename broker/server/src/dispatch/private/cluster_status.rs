@@ -15,7 +15,7 @@ use crate::http::{answer_about_cluster, text};
 
 pub(super) fn describe(broker: &Arc<Broker>, request: PrivateRequest<'_>) -> Result<StartedRequest, CloseReason> {
     let header = request.header;
-    let is_allowed = Access::of(broker, request.peer).cluster(Operation::Describe);
+    let is_allowed = Access::of(broker, request.peer, request.header.key.name()).cluster(Operation::Describe);
     let requested: ClusterStatusRequest = request.body()?;
     let broker = Arc::clone(broker);
     Ok(StartedRequest::Pending(Box::pin(async move {

@@ -123,7 +123,7 @@ fn envelope(
     if !dispatcher.broker().platform.planted.has(PlantedBug::EnvelopeWithoutGroups) {
         client.token.set(token_of(&request));
     }
-    if Access::of(dispatcher.broker(), &client).awaits_acls() {
+    if Access::of(dispatcher.broker(), &client, header.key.name()).awaits_acls() {
         // The sender tries again.
         let response = EnvelopeResponse::failed(unavailable(&ControllerError::Busy));
         return Ok(StartedRequest::Complete(RequestOutcome::Reply(reply(header, &response)?)));

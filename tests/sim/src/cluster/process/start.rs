@@ -109,6 +109,7 @@ fn new_broker(host: &Arc<Host>, identity: &Identity, handle: ControllerHandle, f
         // Several lanes to each leader, whose number changes while brokers register.
         fetcher_budget: if host.profile.emphasis == Emphasis::Churn { 8 } else { 1 },
         tiers_new_topics: false,
+        audit: None,
         folder: Arc::new(folder),
         runtime: Handle::current(),
         health: Arc::default(),

@@ -1,0 +1,177 @@
+// SPDX-License-Identifier: Apache-2.0
+//! The changes of settings. Each setting has a line of its own, so that a long list cannot hide one.
+use std::borrow::Cow;
+use std::collections::{BTreeMap, BTreeSet};
+
+use odradek_audit::Fields;
+use odradek_client_metrics::SUBSCRIPTION_SETTINGS;
+use odradek_http::{Uri, printable};
+use odradek_metadata::{BrokerSettingsScope, Image};
+use odradek_model::{
+    BrokerId, BrokerSetting, GroupSetting, LOG_LEVEL, OPERATOR_RESOURCE, TopicSettings, UPLOADS_PAUSED,
+    operator_setting,
+};
+use odradek_wire::Text;
+use odradek_wire::messages::{
+    AlterConfigOp, AlterConfigsRequest, AlterConfigsResourceResponse, AlterConfigsResponse, ConfigResourceType,
+    IncrementalAlterConfigsRequest, IncrementalAlterConfigsResponse,
+};
+
+use super::{Changes, Rejection};
+use crate::audit::{ChangeSet, Resource, Results};
+
+/// Stands for a value that may be a secret.
+const HIDDEN: &str = "(hidden)";
+
+/// The value, or as much of it as cannot be a secret. Odradek has no setting for a password, but a client may send Kafka's. So
+/// only the values of settings that Odradek uses are logged, and URLs lose their user, password and query.
+pub(super) fn loggable_value<'a>(kind: ConfigResourceType, name: &str, value: &'a str) -> Cow<'a, str> {
+    let is_used = match kind {
+        ConfigResourceType::Topic => TopicSettings::description(name).is_some(),
+        ConfigResourceType::Group => GroupSetting::find(name).is_some(),
+        ConfigResourceType::Broker => {
+            BrokerSetting::find(name).is_some()
+                || operator_setting(name).is_some()
+                || [LOG_LEVEL, UPLOADS_PAUSED].contains(&name)
+        }
+        ConfigResourceType::ClientMetrics => SUBSCRIPTION_SETTINGS.iter().any(|setting| setting.name == name),
+        ConfigResourceType::BrokerLogger => true,
+    };
+    if !is_used {
+        HIDDEN.into()
+    } else if value.contains("://") {
+        value.parse::<Uri>().map_or(HIDDEN.into(), |url| printable(&url).into())
+    } else {
+        value.into()
+    }
+}
+
+/// A resource of a request, with the settings that are stored for it.
+struct Configured<'a> {
+    kind: ConfigResourceType,
+    resource: Resource,
+    stored: Cow<'a, BTreeMap<String, String>>,
+}
+
+impl<'a> Configured<'a> {
+    /// `None` for an unknown kind, which the handler rejects.
+    fn find(resource_type: i8, name: &str, image: &'a Image) -> Option<Self> {
+        let kind = ConfigResourceType::try_from(resource_type).ok()?;
+        let (resource, stored) = match kind {
+            ConfigResourceType::Topic => {
+                (Resource::topic(name, image), image.topic(name).map(|topic| Cow::Borrowed(&*topic.overrides)))
+            }
+            ConfigResourceType::Group => (Resource::new("group", name), image.group_settings(name).map(Cow::Borrowed)),
+            ConfigResourceType::Broker => {
+                let scope = match name {
+                    "" => Some(BrokerSettingsScope::AllBrokers),
+                    OPERATOR_RESOURCE => Some(BrokerSettingsScope::Operator),
+                    id => id.parse().ok().map(|id| BrokerSettingsScope::Broker(BrokerId(id))),
+                };
+                (Resource::new("broker", name), scope.and_then(|scope| image.broker_settings(scope)).map(Cow::Borrowed))
+            }
+            ConfigResourceType::ClientMetrics => {
+                (Resource::new("clientMetrics", name), Some(Cow::Owned(image.subscription(name))))
+            }
+            ConfigResourceType::BrokerLogger => (Resource::new("brokerLogger", name), None),
+        };
+        Some(Self { kind, resource: resource.with_key(&key(resource_type, name)), stored: stored.unwrap_or_default() })
+    }
+
+    /// `field` says what is done with `value`. Without a value, the setting returns to its default.
+    fn add(&self, setting: &str, field: &str, value: Option<&str>, changes: &mut ChangeSet) {
+        let shown = |value| loggable_value(self.kind, setting, value);
+        let details = Fields::default()
+            .text("setting", setting)
+            .optional_text("old", self.stored.get(setting).map(|old| shown(old)).as_deref())
+            .optional_text(field, value.map(shown).as_deref());
+        changes.add(&self.resource, &details);
+    }
+}
+
+fn key(resource_type: i8, name: &str) -> String {
+    format!("{resource_type} {name}")
+}
+
+fn add_results(responses: &[AlterConfigsResourceResponse], results: &mut Results) {
+    for one in responses {
+        results.add(&key(one.resource_type, &one.resource_name), one.error_code);
+    }
+}
+
+fn reject_all(resources: impl Iterator<Item = (i8, Text)>, rejection: &Rejection) -> Vec<AlterConfigsResourceResponse> {
+    let response = |(place, (resource_type, resource_name))| AlterConfigsResourceResponse {
+        error_code: rejection.code,
+        error_message: rejection.message(place),
+        resource_type,
+        resource_name,
+    };
+    resources.enumerate().map(response).collect()
+}
+
+impl Changes for AlterConfigsRequest {
+    fn describe(&self, image: &Image, changes: &mut ChangeSet) {
+        // The handler rejects a resource that is named twice. Listing its stored settings each time would be expensive.
+        let mut seen = BTreeSet::new();
+        for resource in self.resources.iter().filter(|_| !self.validate_only) {
+            let Some(found) = Configured::find(resource.resource_type, &resource.resource_name, image) else {
+                continue;
+            };
+            for setting in &resource.configs {
+                found.add(&setting.name, "new", setting.value.as_deref(), changes);
+            }
+            if seen.insert((resource.resource_type, &*resource.resource_name)) {
+                let named: BTreeSet<&str> = resource.configs.iter().map(|setting| &*setting.name).collect();
+                for removed in found.stored.keys().filter(|name| !named.contains(name.as_str())) {
+                    found.add(removed, "new", None, changes);
+                }
+                // This broker may not know the newest settings yet.
+                if resource.configs.is_empty() && found.stored.is_empty() {
+                    changes.add(&found.resource, &Fields::default());
+                }
+            }
+        }
+    }
+
+    fn results(response: &AlterConfigsResponse, results: &mut Results) {
+        add_results(&response.responses, results);
+    }
+
+    fn rejected(self, _version: i16, rejection: &Rejection) -> AlterConfigsResponse {
+        let resources = self.resources.into_iter().map(|one| (one.resource_type, one.resource_name));
+        AlterConfigsResponse { responses: reject_all(resources, rejection), throttle_time_ms: 0 }
+    }
+}
+
+impl Changes for IncrementalAlterConfigsRequest {
+    fn describe(&self, image: &Image, changes: &mut ChangeSet) {
+        // Beside log levels, the handler passes the other resources on in a request of their own, which is logged then.
+        let is_logger = |resource_type| resource_type == i8::from(ConfigResourceType::BrokerLogger);
+        let has_loggers = self.resources.iter().any(|one| is_logger(one.resource_type));
+        for resource in
+            self.resources.iter().filter(|one| !self.validate_only && is_logger(one.resource_type) == has_loggers)
+        {
+            let Some(found) = Configured::find(resource.resource_type, &resource.resource_name, image) else {
+                continue;
+            };
+            for setting in &resource.configs {
+                let (field, value) = match AlterConfigOp::try_from(setting.config_operation) {
+                    Ok(AlterConfigOp::Delete) => ("new", None),
+                    Ok(AlterConfigOp::Append) => ("appended", setting.value.as_deref()),
+                    Ok(AlterConfigOp::Subtract) => ("subtracted", setting.value.as_deref()),
+                    Ok(AlterConfigOp::Set) | Err(_) => ("new", setting.value.as_deref()),
+                };
+                found.add(&setting.name, field, value, changes);
+            }
+        }
+    }
+
+    fn results(response: &IncrementalAlterConfigsResponse, results: &mut Results) {
+        add_results(&response.responses, results);
+    }
+
+    fn rejected(self, _version: i16, rejection: &Rejection) -> IncrementalAlterConfigsResponse {
+        let resources = self.resources.into_iter().map(|one| (one.resource_type, one.resource_name));
+        IncrementalAlterConfigsResponse { responses: reject_all(resources, rejection), throttle_time_ms: 0 }
+    }
+}
