@@ -189,6 +189,9 @@ struct Options {
     /// Log level on stderr: error, warn, info, debug, trace, or a filter such as odradek_log=debug.
     #[arg(long, value_name = "LEVEL", default_value = "warn")]
     log_level: String,
+    /// Keep an audit log of all changes, logins, reads and writes in a topic, for `odradek audit` and the console.
+    #[arg(long)]
+    audit: bool,
     /// File with the machine's boot id. Tests change it to simulate a loss of power.
     #[arg(long, value_name = "PATH", default_value = KERNEL_BOOT_ID, hide = true)]
     boot_id_file: PathBuf,

@@ -12,7 +12,7 @@ pub(crate) fn options(config: &Config, summary_bytes: usize) -> AuditOptions {
     let default = if config.settings.authorizer().is_some() { AuditLevel::All } else { AuditLevel::Changes };
     let output: Arc<dyn AuditOutput> =
         if config.audit.uses_log { Arc::new(LogOutput) } else { Arc::new(StandardOutput) };
-    AuditOptions { level: config.audit.level.unwrap_or(default), output, summary_bytes }
+    AuditOptions { level: config.audit.level.unwrap_or(default), output, has_topic: config.audit.topic, summary_bytes }
 }
 
 #[derive(Debug)]

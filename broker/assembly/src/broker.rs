@@ -141,6 +141,7 @@ async fn start_process(
     process.spawn("load meter", Arc::clone(&broker.replicas).run_load_meter(process.stopping.clone()));
     let exports = Arc::clone(&broker.clients.exporter).run(Arc::clone(&process.disk), process.stopping.clone());
     process.spawn("export of client metrics", exports);
+    process.spawn("copy of the audit log", Arc::clone(&broker).copy_audit_log(process.stopping.clone()));
     let listeners = &addresses.listeners;
     tracing::info!(broker = %broker.id, cluster = %broker.cluster.id, ?listeners, "serving clients");
     if broker.image().is_restoring() {

@@ -90,6 +90,7 @@
 //!   levelFile: /etc/odradek/log-level    # replaces the level while it exists; read again when it changes
 //! audit:                                 # optional; lines of JSON on the standard output
 //!   level: All                           # Off, Changes or All; default: All with an authorizer, otherwise Changes
+//!   topic: false                         # true also copies the lines to the topic __odradek_audit
 //! config:                                # optional; Kafka's broker settings; values are text, numbers or booleans
 //!   auto.create.topics.enable: false
 //! ```
@@ -262,6 +263,9 @@ pub struct LogConfig {
 pub struct AuditConfig {
     /// `None` for `All` with an authorizer, and otherwise `Changes`.
     pub level: Option<AuditLevel>,
+    /// Whether the lines are also copied to the topic `__odradek_audit`.
+    #[serde(default)]
+    pub topic: bool,
     /// Whether the lines go to the log at the level `info`, because the standard output has another use. Not in the file.
     #[serde(skip)]
     pub uses_log: bool,

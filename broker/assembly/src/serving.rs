@@ -40,6 +40,8 @@ pub async fn end(
     if hand_over && is_clean {
         lifecycle.stop().await;
     }
+    // The way to the audit topic ends with the other tasks.
+    broker.clients.audit.flush().await;
     stopping.cancel();
     if is_clean {
         // Ends the requests of group members that wait for a rebalance, which would keep their connections open.
@@ -51,7 +53,6 @@ pub async fn end(
     if is_clean && tokio::time::timeout(DRAIN_TIMEOUT, connections.wait()).await.is_err() {
         tracing::warn!("timed out while waiting for requests in flight; closing their connections");
     }
-    broker.clients.audit.flush().await;
     broker.cluster.controller.stop(hand_over).await;
     if broker.platform.failure.reason().is_none() {
         let broker = Arc::clone(broker);

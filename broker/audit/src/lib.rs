@@ -13,6 +13,8 @@ mod log;
 mod summaries;
 #[cfg(test)]
 mod tests;
+mod topic_buffer;
 
 pub use event::{Activity, Caller, EventType, Fields, MAX_LINE_BYTES};
 pub use log::{AuditLog, Batch, Begun, ChangeList, ChangeResult, NotAdmitted, Now, OpenChanges, Origin};
+pub use topic_buffer::TopicBuffer;

@@ -130,7 +130,7 @@ impl ChangeResult {
 }
 
 /// Finished lines.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub struct Batch {
     /// Each line is a JSON object, and ends with a line feed.
     pub text: String,
@@ -432,6 +432,16 @@ impl<K: AllowanceHolder> AuditLog<K> {
         if lost > 0 {
             self.others.push(None, EventType::Gap, Fields::default().number("count", lost), now_ms);
         }
+    }
+
+    /// Queues a line `gap` for lines that the output has, and the audit topic lacks.
+    pub fn record_topic_gap(&mut self, lines: u64, now: Now) {
+        self.others.push(
+            None,
+            EventType::Gap,
+            Fields::default().number("count", lines).flag("onlyInTopic"),
+            now.wall_ms,
+        );
     }
 
     /// The number of events of this run that no line counts, except for a line `gap`.

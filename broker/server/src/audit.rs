@@ -3,10 +3,11 @@
 //! (docs/protocol/audit-log.md).
 //!
 //! - `change_set` collects the changes of one request, and matches them with their results.
-//! - `writer` writes the lines to the output.
+//! - `writer` writes the lines to the output, and `topic_copy` holds them for the audit topic.
 //!
 //! Only a change waits for the output. Requests of other brokers cause no events.
 mod change_set;
+mod topic_copy;
 mod writer;
 
 use std::fmt;
@@ -28,6 +29,7 @@ use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, sleep, timeout_at};
 
 pub(crate) use self::change_set::{ChangeSet, Resource, Results, resource_name};
+use self::topic_copy::TopicCopy;
 use crate::cluster::BROKER_PRINCIPAL_KIND;
 use crate::metrics::Metrics;
 use crate::planted::PlantedBug;
@@ -62,6 +64,8 @@ pub trait AuditOutput: fmt::Debug + Send + Sync {
 pub struct AuditOptions {
     pub level: AuditLevel,
     pub output: Arc<dyn AuditOutput>,
+    /// Whether the lines are also copied to the audit topic.
+    pub has_topic: bool,
     /// Memory for the summaries. Their lines may need as much again while the output is blocked.
     pub summary_bytes: usize,
 }
@@ -77,6 +81,7 @@ pub struct Audit {
 struct ActiveLog {
     options: AuditOptions,
     log: Mutex<AuditLog<Flow>>,
+    copy: Option<TopicCopy>,
     /// Wakes the writer.
     has_lines: Notify,
     /// The number of lines about changes that the output has accepted. It is sent again after each write.
@@ -163,6 +168,7 @@ impl Audit {
             let settings = Fields::default().text("level", &format!("{:?}", options.level));
             Arc::new(ActiveLog {
                 log: Mutex::new(AuditLog::new(origin, settings, options.summary_bytes, now(clock.as_ref()))),
+                copy: options.has_topic.then(TopicCopy::default),
                 options,
                 has_lines: Notify::new(),
                 changes_written: watch::Sender::default(),

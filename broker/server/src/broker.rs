@@ -30,6 +30,7 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use crate::audit::{Audit, AuditOptions};
+use crate::audit_topic::AuditTopicWriter;
 use crate::client_quotas::ClientQuotas;
 use crate::clients::Clients;
 use crate::cluster::{Cluster, ClusterParts};
@@ -352,6 +353,18 @@ impl Broker {
             broker.replica_manager.tick_leaders();
         });
         failure.spawn(runtime, "periodic maintenance", tasks.track_future(check_replicas));
+    }
+
+    /// Copies the audit log to its topic, if it has one, until `stopping`.
+    pub async fn copy_audit_log(self: Arc<Self>, stopping: CancellationToken) {
+        let writer = AuditTopicWriter {
+            audit: Arc::clone(&self.clients.audit),
+            replicas: Arc::clone(&self.replicas),
+            queues: Arc::clone(&self.queues),
+            creator: Arc::clone(&self.topic_creator),
+            clock: Arc::clone(&self.platform.clock),
+        };
+        stopping.run_until_cancelled(writer.run()).await;
     }
 
     /// The address of a broker's listener.

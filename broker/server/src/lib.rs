@@ -31,6 +31,7 @@
 //! - [`schema_validation`] reads the schema ids that topics accept from `_schemas`.
 //! - `consumer_lag` measures the lag of consumer groups.
 //! - [`queues`] runs share partitions and share coordinators, and writes dead letters.
+//! - `audit_topic` copies the audit log to its topic.
 //! - [`clients`] lists the connected clients, receives the metrics that they push, and forwards these.
 //! - [`collector`] writes the series for a scrape.
 //!
@@ -58,6 +59,7 @@
 //! to `odradek-assembly`), nor on real files.
 mod api;
 pub mod audit;
+mod audit_topic;
 mod authorization;
 pub mod broker;
 mod changes;

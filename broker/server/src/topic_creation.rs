@@ -10,8 +10,8 @@ use std::time::Duration;
 use odradek_audit::Fields;
 use odradek_metadata::{BrokerSettings, CreateTopics, NewTopic};
 use odradek_model::{
-    Account, Allowances, CoordinatorKind, MANAGED_TOPICS, TopicDefaults, TopicId, TopicName, TopicOverrides,
-    TopicSettings,
+    AUDIT_TOPIC, Account, Allowances, CoordinatorKind, MANAGED_TOPICS, TopicDefaults, TopicId, TopicName,
+    TopicOverrides, TopicSettings,
 };
 use odradek_net::ConnectionContext;
 use odradek_net::log_rate_limiter::LogRateLimiter;
@@ -144,6 +144,11 @@ pub(crate) async fn create_internal_topic(creator: &TopicCreator, kind: Coordina
     let settings = settings.into_iter().map(|(name, value)| (name.to_owned(), Some(value))).collect();
     let partitions = creator.settings.number(description.partitions_setting) as i32;
     create_topic(creator, None, kind.topic(), partitions, -1, settings).await;
+}
+
+/// Creates the audit topic. The controller decides its partitions, replicas and settings.
+pub(crate) async fn create_audit_topic(creator: &TopicCreator) {
+    create_topic(creator, None, AUDIT_TOPIC, -1, -1, Vec::new()).await;
 }
 
 async fn create_topic(

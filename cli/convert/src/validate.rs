@@ -164,7 +164,7 @@ pub(crate) fn setting(kind: Kind, name: &str, value: &Value) -> Result<(), Strin
 
 /// Whether the brokers create the topic for themselves, so that no Topic may have its name.
 pub fn is_internal_topic(name: &str) -> bool {
-    odradek_model::TopicName::new(name).is_ok_and(|name| name.is_internal())
+    odradek_model::TopicName::new(name).is_ok_and(|name| name.belongs_to_brokers())
 }
 
 /// Checks one entry of `spec.authorization.acls` of a User.

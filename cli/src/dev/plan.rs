@@ -9,8 +9,8 @@ use std::sync::Arc;
 
 use anyhow::{Context as _, bail};
 use odradek_assembly::config::{
-    AuditConfig, BrokerAddress, BrokerSettings, Config, Coordination, ListenerConfig, LogConfig, TieredStorage,
-    host_and_port, settings,
+    AuditConfig, AuditLevel, BrokerAddress, BrokerSettings, Config, Coordination, ListenerConfig, LogConfig,
+    TieredStorage, host_and_port, settings,
 };
 use odradek_assembly::{BoundSockets, PRIVATE_LISTENER, SharedCluster, check_data_format};
 use odradek_model::{BACKUP_ENABLE, TIERED_STORAGE_ENABLE};
@@ -291,7 +291,11 @@ impl<'a> SharedConfig<'a> {
                 .then(|| std::thread::available_parallelism().map_or(1, |cores| cores.get().min(MAX_WORKERS))),
             boot_id_file: self.options.boot_id_file.clone(),
             log: LogConfig::default(),
-            audit: AuditConfig { uses_log: true, ..AuditConfig::default() },
+            audit: AuditConfig {
+                level: self.options.audit.then_some(AuditLevel::All),
+                topic: self.options.audit,
+                uses_log: true,
+            },
             settings,
             tiered_storage: self.store.map(|store| TieredStorage::Configured(store.config())),
             restore_from: self.options.restore.source(self.brokers.len().max(1))?,

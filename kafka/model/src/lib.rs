@@ -8,6 +8,7 @@
 
 mod account;
 mod allowances;
+mod audit_topic;
 mod broker_settings;
 mod coordinator_kind;
 mod end_recovery;
@@ -28,6 +29,7 @@ mod topic_settings;
 
 pub use account::Account;
 pub use allowances::{AllowanceExceeded, AllowanceHolder, Allowances};
+pub use audit_topic::{AUDIT_TOPIC, AUDIT_TOPIC_SETTINGS};
 pub use broker_settings::{
     ADOPT_STALL_ID, BACKUP_ENABLE, BACKUP_HISTORY, BALANCE_MIN_LOAD, BALANCE_TIME_DIVISOR, BROKER_SETTINGS,
     BrokerSetting, CORDONED_LOG_DIRS, DEAD_LETTER_TOPIC, DELETED_TOPIC_RETENTION, DynamicScope, GROUP_SETTINGS,

@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use thiserror::Error;
 
+use crate::audit_topic::AUDIT_TOPIC;
 use crate::coordinator_kind::MANAGED_TOPICS;
 
 /// Maximum length of a topic name (`org.apache.kafka.common.internals.Topic`). With the suffixes `-<partition>`,
@@ -66,6 +67,11 @@ impl TopicName {
     /// Whether this is one of Kafka's internal topics, to which clients cannot write.
     pub fn is_internal(&self) -> bool {
         MANAGED_TOPICS.contains(&self.as_str())
+    }
+
+    /// Whether the brokers create this topic, and decide its partitions and replicas: an internal topic or the audit topic.
+    pub fn belongs_to_brokers(&self) -> bool {
+        self.is_internal() || self.as_str() == AUDIT_TOPIC
     }
 
     /// The name with `_` instead of `.`. It must be unique, since metric names cannot distinguish the two.

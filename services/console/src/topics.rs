@@ -199,7 +199,7 @@ async fn settings_page(
         @if offers(Right::AlterConfigs) {
             a.button href=(urls::topic_page(&name, "change-settings")) { "Change settings" }
         }
-        @if offers(Right::Delete) && !topic.is_internal() {
+        @if offers(Right::Delete) && !topic.belongs_to_brokers() {
             a.button.danger href=(urls::topic_page(&name, "delete")) { "Delete topic" }
         }
     });

@@ -17,8 +17,8 @@ use std::sync::Arc;
 use bytes::Bytes;
 use odradek_client_metrics::SubscriptionError;
 use odradek_model::{
-    Account, BrokerId, CORDONED_LOG_DIRS, DEAD_LETTER_TOPIC, DynamicScope, GROUP_SETTINGS, GroupSetting, LOG_LEVEL,
-    PURGE_TOPIC, RESTORE_TOPIC, SettingError, SettingKind, ShareGroupConfig, TopicDefaults, TopicOverrides,
+    AUDIT_TOPIC, Account, BrokerId, CORDONED_LOG_DIRS, DEAD_LETTER_TOPIC, DynamicScope, GROUP_SETTINGS, GroupSetting,
+    LOG_LEVEL, PURGE_TOPIC, RESTORE_TOPIC, SettingError, SettingKind, ShareGroupConfig, TopicDefaults, TopicOverrides,
     TopicSettings, UPLOADS_PAUSED, UnusedSetting, check_group_settings, dynamic_broker_setting, operator_setting,
 };
 use thiserror::Error;
@@ -220,6 +220,12 @@ fn alter_topic(
     topic: &TopicImage,
     changes: &[(String, SettingOperation)],
 ) -> Result<Vec<Record>, AlterSettingsError> {
+    // Tools throttle the replicas that they move.
+    if topic.name.as_str() == AUDIT_TOPIC && !changes.iter().all(|(name, _)| is_replica_list(name)) {
+        return Err(AlterSettingsError::InvalidChange(format!(
+            "the settings of the audit log {AUDIT_TOPIC} cannot change"
+        )));
+    }
     let topic_id = Bytes::copy_from_slice(topic.id.0.as_bytes());
     // Lists of replicas are validated only if they change: otherwise a few bytes of a request would cost milliseconds.
     let short = topic.overrides.iter().filter(|(name, _)| !is_replica_list(name));

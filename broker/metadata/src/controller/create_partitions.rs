@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
-use odradek_model::{Account, BrokerId};
+use odradek_model::{AUDIT_TOPIC, Account, BrokerId};
 use thiserror::Error;
 
 use super::capacity::{CapacityError, Headroom};
@@ -117,6 +117,11 @@ fn add_partitions(
         let reason =
             format!("the number of partitions of {} cannot change: clients would lose their state", topic.name);
         return Err(CreatePartitionsError::InvalidPartitions(reason));
+    }
+    if topic.name.as_str() == AUDIT_TOPIC {
+        return Err(CreatePartitionsError::InvalidPartitions(format!(
+            "the brokers write {AUDIT_TOPIC} to one partition"
+        )));
     }
     if topic.restoring_count() > 0 {
         let reason = format!("topic {} is being restored; add the partitions afterwards", topic.name);

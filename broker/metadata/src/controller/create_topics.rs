@@ -5,8 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use odradek_model::{
-    Account, BrokerId, MANAGED_TOPICS, METADATA_TOPIC, SettingError, TopicId, TopicName, TopicNameError,
-    TopicOverrides, TopicSettings,
+    AUDIT_TOPIC, AUDIT_TOPIC_SETTINGS, Account, BrokerId, METADATA_TOPIC, SettingError, TopicId, TopicName,
+    TopicNameError, TopicOverrides, TopicSettings,
 };
 use thiserror::Error;
 
@@ -190,6 +190,19 @@ struct Request<'a> {
     bytes_left: usize,
 }
 
+/// The audit topic is always the same, so a client gains nothing by creating it before the brokers do.
+fn audit_topic(id: TopicId) -> NewTopic {
+    let settings = AUDIT_TOPIC_SETTINGS.map(|(name, value)| (name.to_owned(), Some(value.to_owned()))).into();
+    NewTopic {
+        name: AUDIT_TOPIC.to_owned(),
+        id,
+        partitions: 1,
+        replication_factor: -1,
+        assignments: Vec::new(),
+        settings,
+    }
+}
+
 impl Request<'_> {
     fn create(&mut self, topic: &NewTopic) -> Result<(CreatedTopic, Vec<Record>), CreateTopicError> {
         if topic.name == METADATA_TOPIC {
@@ -202,6 +215,8 @@ impl Request<'_> {
         }
         let form = name.collision_form();
         self.check_collisions(&name, &form)?;
+        let fixed = (topic.name == AUDIT_TOPIC).then(|| audit_topic(topic.id));
+        let topic = fixed.as_ref().unwrap_or(topic);
         let (overrides, mut settings) = self.overrides(&name, topic)?;
         let replicas = if topic.assignments.is_empty() {
             self.place(&name, topic, leader_rack(&overrides))?
@@ -211,7 +226,7 @@ impl Request<'_> {
         let id = Bytes::copy_from_slice(topic.id.0.as_bytes());
         let mut records: Vec<Record> = Vec::with_capacity(1 + overrides.len() + replicas.len());
         let always_flushed = overrides.get(FLUSH_MESSAGES).is_some_and(|value| value == FLUSH_EACH);
-        let is_managed = MANAGED_TOPICS.contains(&name.as_str());
+        let is_managed = name.belongs_to_brokers();
         let account = self.headroom.account().name().filter(|_| !is_managed).map(str::to_owned);
         records.push(TopicRecord { id: id.clone(), name: topic.name.clone(), always_flushed, account }.into());
         for (name, value) in &overrides {
@@ -259,9 +274,9 @@ impl Request<'_> {
     /// `form` is the [`TopicName::collision_form`] of the name. The names of internal topics have no `.`, so each is its own
     /// form.
     fn check_collisions(&self, name: &TopicName, form: &str) -> Result<(), CreateTopicError> {
-        let is_reserved = TopicName::new(form).is_ok_and(|form| form.is_internal());
+        let is_reserved = TopicName::new(form).is_ok_and(|form| form.belongs_to_brokers());
         let is_reserved = is_reserved && !self.settings.planted.has(PlantedBug::InternalNamesNotReserved);
-        if is_reserved && !name.is_internal() {
+        if is_reserved && !name.belongs_to_brokers() {
             return Err(CreateTopicError::Reserved { name: name.to_string(), internal: form.to_owned() });
         }
         match self.image.colliding_topic(name).or_else(|| self.forms.get(form)) {
@@ -310,7 +325,7 @@ impl Request<'_> {
         }
         let partitions =
             if topic.partitions == -1 { self.settings.default_partitions.max(1) } else { topic.partitions };
-        if name.is_internal() && topic.replication_factor == -1 {
+        if name.belongs_to_brokers() && topic.replication_factor == -1 {
             // `default.replication.factor` is for the topics of clients.
             let (brokers, factor) = internal_topics::first_replicas(self.image);
             return Placer::new(brokers, self.placement_seed)

@@ -8,14 +8,17 @@
 //! reason, because their placement is up to administrators.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
-use odradek_model::{BrokerId, MANAGED_REPLICATION_FACTOR, MANAGED_TOPICS, SettingError, TopicIdPartition, TopicName};
+use odradek_model::{
+    AUDIT_TOPIC, BrokerId, MANAGED_REPLICATION_FACTOR, MANAGED_TOPICS, SettingError, TopicIdPartition, TopicName,
+};
 
 use super::maintenance::{MAX_ELECTIONS, progress};
 use super::partition_updates::is_active;
 use super::placement::{self, PlaceableBroker};
 use super::{CommandProgress, ControllerSettings, Decision, hand_over, reassignment};
-use crate::{BrokerImage, Image, PartitionImage};
+use crate::{BrokerImage, Image, PartitionImage, TopicImage};
 
 pub(super) const CLEANUP_POLICY: &str = "cleanup.policy";
 /// The only cleanup policy of an internal topic. Retention would delete the last record of an idle group, queue or
@@ -61,7 +64,7 @@ pub(super) fn resize(image: &Image, settings: &ControllerSettings, seed: u64) ->
     let placeable = receivers(image);
     let wanted = placeable.len().min(MANAGED_REPLICATION_FACTOR);
     let mut load: BTreeMap<BrokerId, usize> = BTreeMap::new();
-    let internal = || MANAGED_TOPICS.into_iter().filter_map(|name| image.topic(name));
+    let internal = || resized_topics(image);
     for replica in internal().flat_map(|topic| topic.partitions.iter().flat_map(|p| p.replicas.iter())) {
         *load.entry(*replica).or_default() += 1;
     }
@@ -103,11 +106,16 @@ pub(super) fn resize(image: &Image, settings: &ControllerSettings, seed: u64) ->
 /// [`resize`] skips it until then.
 pub(super) fn is_resize_deferred(image: &Image) -> bool {
     let wanted = receivers(image).len().min(MANAGED_REPLICATION_FACTOR);
-    let topics = MANAGED_TOPICS.into_iter().filter_map(|name| image.topic(name));
+    let topics = resized_topics(image);
     let mut partitions = topics.flat_map(|topic| topic.partitions.iter());
     partitions.any(|found| {
         found.is_reassigning() && (found.replicas.len() < wanted + found.removing.len() || found.hand_over.is_some())
     })
+}
+
+/// The audit topic gets its replicas like the internal topics.
+fn resized_topics(image: &Image) -> impl Iterator<Item = &Arc<TopicImage>> {
+    MANAGED_TOPICS.into_iter().chain([AUDIT_TOPIC]).filter_map(|name| image.topic(name))
 }
 
 /// The brokers that can copy a new replica now.

@@ -2,7 +2,7 @@
 //! Restores a topic from its kept states or from a cut, or releases a deleted topic so that the bucket manager deletes its objects.
 
 use bytes::Bytes;
-use odradek_model::{BucketState, MANAGED_TOPICS, METADATA_TOPIC, Timestamp, TopicId, TopicIdPartition, TopicName};
+use odradek_model::{BucketState, METADATA_TOPIC, Timestamp, TopicId, TopicIdPartition, TopicName};
 
 use super::ControllerSettings;
 use super::capacity::Headroom;
@@ -136,7 +136,8 @@ pub(super) fn new_topic_records(
 
 /// Whether the brokers manage the topic with this name.
 pub(super) fn is_reserved(name: &TopicName) -> bool {
-    name.as_str() == METADATA_TOPIC || MANAGED_TOPICS.contains(&name.collision_form().as_str())
+    name.as_str() == METADATA_TOPIC
+        || TopicName::new(&name.collision_form()).is_ok_and(|form| form.belongs_to_brokers())
 }
 
 /// Checks everything that does not depend on the original topic.

@@ -158,7 +158,7 @@ fn delete(broker: &Broker, topics: Vec<TopicTargets>) -> Vec<TopicDeletion> {
 }
 
 fn deletable_replica(topic: Option<&TopicReplicas>, index: i32) -> Result<Arc<Replica>, ErrorCode> {
-    if topic.is_some_and(|topic| topic.name.is_internal() && topic.has(index)) {
+    if topic.is_some_and(|topic| topic.name.belongs_to_brokers() && topic.has(index)) {
         return Err(ErrorCode::InvalidTopicException);
     }
     let replica = replica_of(topic, index)?;

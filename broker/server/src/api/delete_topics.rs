@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use odradek_metadata::{DeleteTopicError, DeleteTopics, DeletedTopic, Image, TopicImage, TopicReference};
-use odradek_model::{SHARE_STATE_TOPIC, TopicId};
+use odradek_model::{AUDIT_TOPIC, SHARE_STATE_TOPIC, TopicId};
 use odradek_security::acl::{CLUSTER_NAME, Operation, ResourceType};
 use odradek_wire::messages::{DeletableTopicResult, DeleteTopicState, DeleteTopicsRequest, DeleteTopicsResponse};
 use odradek_wire::{ErrorCode, Text};
@@ -89,13 +89,19 @@ pub(crate) fn handle(
         invalid.extend(topics.iter().map(|topic| failed(topic, code, reason)));
         return HandlerOutcome::ready(DeleteTopicsResponse { throttle_time_ms: 0, responses: invalid });
     }
-    let share_state = broker.image().topic(SHARE_STATE_TOPIC).map(|topic| topic.id);
-    let protected = topics.extract_if(.., |topic| match topic {
-        TopicReference::Name(name) => name == SHARE_STATE_TOPIC,
-        TopicReference::Id(id) => Some(*id) == share_state,
-    });
+    let mut protect = |protected: &str, reason: &str| {
+        let protected_id = broker.image().topic(protected).map(|topic| topic.id);
+        let found = topics.extract_if(.., |topic| match topic {
+            TopicReference::Name(name) => name == protected,
+            TopicReference::Id(id) => Some(*id) == protected_id,
+        });
+        invalid.extend(found.map(|topic| failed(&topic, ErrorCode::InvalidRequest, reason)));
+    };
     let reason = "without this topic all share groups would repeat their finished jobs; delete the groups instead";
-    invalid.extend(protected.map(|topic| failed(&topic, ErrorCode::InvalidRequest, reason)));
+    protect(SHARE_STATE_TOPIC, reason);
+    if broker.clients.audit.has_topic() {
+        protect(AUDIT_TOPIC, "the brokers copy their audit log to this topic; switch audit.topic off first");
+    }
     let quota = MutationQuota::new(broker, context, 5);
     let over_quota = topics.extract_if(.., |topic| !quota.admits(|image| partitions(image, topic)));
     let over_quota = over_quota.map(|topic| failed(&topic, ErrorCode::ThrottlingQuotaExceeded, QUOTA_EXCEEDED));

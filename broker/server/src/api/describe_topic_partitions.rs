@@ -111,13 +111,13 @@ impl Page<'_> {
             let code =
                 if valid.is_ok() { ErrorCode::UnknownTopicOrPartition } else { ErrorCode::InvalidTopicException };
             described.error_code = code.code();
-            described.is_internal = valid.is_ok_and(|name| name.is_internal());
+            described.is_internal = valid.is_ok_and(|name| name.belongs_to_brokers());
             self.topics.push(described);
             return None;
         };
         let partitions = topic.partitions.iter().enumerate().skip(first).take(self.remaining);
         described.topic_id = topic.id.0;
-        described.is_internal = topic.name.is_internal();
+        described.is_internal = topic.name.belongs_to_brokers();
         described.partitions = partitions.map(|(index, partition)| self.partition(index, partition)).collect();
         let added = described.partitions.len();
         self.topics.push(described);

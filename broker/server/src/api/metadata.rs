@@ -216,7 +216,7 @@ impl View<'_> {
         MetadataResponseTopic {
             name: Some((*topic.name).into()),
             topic_id: topic.id.0,
-            is_internal: topic.name.is_internal(),
+            is_internal: topic.name.belongs_to_brokers(),
             partitions: partitions.collect(),
             ..MetadataResponseTopic::default()
         }
@@ -250,7 +250,7 @@ impl View<'_> {
         let Ok(valid) = TopicName::new(name) else {
             return MetadataResponseTopic { error_code: ErrorCode::InvalidTopicException.code(), ..unknown };
         };
-        let is_internal = valid.is_internal();
+        let is_internal = valid.belongs_to_brokers();
         if may_create
             && !self.access.is_visible(Operation::Create, ResourceType::Cluster, CLUSTER_NAME)
             && !self.access.topic(Operation::Create, name)

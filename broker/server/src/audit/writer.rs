@@ -10,7 +10,7 @@ use odradek_platform::threads::{ThreadPool, finished};
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
-use super::{ActiveLog, Audit, BEGIN_TIMEOUT};
+use super::{ActiveLog, Audit, BEGIN_TIMEOUT, TopicCopy};
 
 /// A pipe keeps a write of this size together (`PIPE_BUF`), even if the broker's log goes to the same pipe.
 const WRITE_BYTES: usize = 4096;
@@ -28,7 +28,7 @@ impl Audit {
         let Some(active) = &self.active else { return };
         active.update(AuditLog::flush);
         let deadline = Instant::now() + FLUSH_TIMEOUT;
-        while active.log.lock().has_lines() && Instant::now() < deadline {
+        while !active.is_flushed() && Instant::now() < deadline {
             sleep(FLUSH_CHECK_INTERVAL).await;
         }
     }
@@ -50,6 +50,21 @@ impl Audit {
 }
 
 impl ActiveLog {
+    fn is_flushed(&self) -> bool {
+        let log = self.log.lock();
+        !log.has_lines() && self.copy.as_ref().is_none_or(TopicCopy::is_complete)
+    }
+
+    /// Takes the next lines for the output, and copies them for the topic.
+    fn take(&self) -> Option<Batch> {
+        let mut log = self.log.lock();
+        let batch = log.take(WRITE_BYTES, self.clock.now_ms())?;
+        if let Some(copy) = &self.copy {
+            self.metrics.audit.lost_events.inc_by(copy.push(batch.clone()));
+        }
+        Some(batch)
+    }
+
     /// Never returns.
     async fn tick(&self) {
         loop {
@@ -66,8 +81,7 @@ impl ActiveLog {
                 self.update(AuditLog::stop);
                 is_stopped = true;
             }
-            let batch = self.log.lock().take(WRITE_BYTES, self.clock.now_ms());
-            match batch {
+            match self.take() {
                 Some(batch) => self.write(&thread, batch).await,
                 None if is_stopped => return,
                 None => drop(stop.run_until_cancelled(self.has_lines.notified()).await),

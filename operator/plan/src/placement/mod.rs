@@ -18,7 +18,7 @@ use std::fmt;
 use std::sync::Arc;
 
 pub use load::{BrokerLoad, Measurement, PartitionLoad, Rates, broker_loads};
-use odradek_model::MANAGED_TOPICS;
+use odradek_model::{AUDIT_TOPIC, MANAGED_TOPICS};
 pub use plan::automatic::automatic_step;
 pub use plan::step::next_step;
 pub use plan::{Obstacle, Plan, Wish, plan};
@@ -123,7 +123,7 @@ impl LayoutPartition {
 
     /// Whether the controller decides how many replicas the topic has.
     pub fn is_internal(&self) -> bool {
-        MANAGED_TOPICS.contains(&&*self.topic)
+        MANAGED_TOPICS.contains(&&*self.topic) || *self.topic == *AUDIT_TOPIC
     }
 
     /// `topic-partition`, as Kafka's tools write it.

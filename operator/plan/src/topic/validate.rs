@@ -45,7 +45,7 @@ pub fn validate(
     // First, since `claim` reads the reason of the first error from the status.
     errors.extend(check_owner(topic, siblings, cluster).err());
     match TopicName::new(&name) {
-        Ok(valid) if valid.is_internal() => errors.push(ValidationError {
+        Ok(valid) if valid.belongs_to_brokers() => errors.push(ValidationError {
             reason: "InternalTopic",
             message: format!("topic {name} is internal to Kafka; choose another name"),
         }),

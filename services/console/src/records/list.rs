@@ -77,7 +77,7 @@ pub(super) async fn page(
         return Ok(Redirect::to(&urls::topic_page(&name, "partitions")).into_response());
     }
     let rights = rights_on(&caller, &topic).await?;
-    let may_write = options.allow_changes && rights.allows(Operation::Write) && !topic.is_internal();
+    let may_write = options.allow_changes && rights.allows(Operation::Write) && !topic.belongs_to_brokers();
     let write = html! { @if may_write { a.button href=(urls::topic_page(&name, "write")) { "Produce" } } };
     let summary = topic_summary::read(&mut *caller.client().await?, &name).await;
     let page = Page::topic(&name, TopicTab::Records).subtitle(summary).actions(write);

@@ -92,8 +92,9 @@ async fn page(
         topic = read(&mut survey, &history, &name, &query).await?;
     }
     let (allow_changes, checked_name) = (console.options().allow_changes, topic_name(&name)?);
-    let may_add =
-        allow_changes && !checked_name.is_internal() && survey.topic_rights(&checked_name).await?.allows(Right::Alter);
+    let may_add = allow_changes
+        && !checked_name.belongs_to_brokers()
+        && survey.topic_rights(&checked_name).await?.allows(Right::Alter);
     let may_move = allow_changes && survey.cluster_rights().await?.allows(Right::Alter);
     let cancel = |moving: &MovingPartition| {
         let url = format!("{}?partition={}", urls::topic_page(&name, "cancel-move"), moving.partition);

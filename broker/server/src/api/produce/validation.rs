@@ -7,7 +7,7 @@ use std::cell::Cell;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use odradek_model::{SHARE_STATE_TOPIC, StoredCompression, TopicId, TopicSettings};
+use odradek_model::{AUDIT_TOPIC, SHARE_STATE_TOPIC, StoredCompression, TopicId, TopicSettings};
 use odradek_records::{
     BatchHeader, ProduceError, ProduceRules, RecordPart, SchemaRules, ValidatedBatch, validate_with_schemas,
 };
@@ -112,8 +112,9 @@ impl Validation {
                     (None, Some(topic)) if topic.name.is_internal() && !self.may_write_internal => {
                         Some(ErrorCode::InvalidTopicException)
                     }
-                    // Any client can claim the client id for internal topics, and one bad record stops a journal.
-                    (None, Some(topic)) if topic.name.as_str() == SHARE_STATE_TOPIC => {
+                    // Any client can claim the client id for internal topics, and one bad record stops a journal. No client
+                    // may forge a line of the audit log.
+                    (None, Some(topic)) if matches!(topic.name.as_str(), SHARE_STATE_TOPIC | AUDIT_TOPIC) => {
                         Some(ErrorCode::InvalidTopicException)
                     }
                     (None, Some(_)) => None,

@@ -76,7 +76,7 @@ fn topology(sent: &StreamsTopology, access: &Access) -> Result<Arc<Topology>, Fa
     }
     for name in topics(sent).map(Text::as_str) {
         match TopicName::new(name) {
-            Ok(topic) if !topic.is_internal() => {}
+            Ok(topic) if !topic.belongs_to_brokers() => {}
             Ok(_) => return refuse(format!("A topology must not use Kafka's internal topic {name}.")),
             Err(error) => return refuse(format!("The topic name \"{name:.250}\" is invalid: {error}.")),
         }
