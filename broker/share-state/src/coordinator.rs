@@ -257,9 +257,9 @@ impl ShareCoordinator {
             return Err(StateError::Invalid);
         }
         let old = self.entries.get(key);
+        // That includes a deletion. The partition may be newer than this broker's metadata, and would then lack its marker.
         if old.is_none() && !self.has_partition(key) {
-            let is_deletion = matches!(operation, Operation::Delete { .. });
-            return if is_deletion { Ok(Outcome::Done) } else { Err(StateError::UnknownPartition) };
+            return Err(StateError::UnknownPartition);
         }
         let (outcome, new) = old.unwrap_or(&Entry::ABSENT).decide(operation, &self.settings, wall_ms)?;
         let Some(mut new) = new else { return Ok(outcome) };

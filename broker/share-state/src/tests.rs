@@ -130,6 +130,14 @@ fn deleted_groups_and_topics_leave_no_records() {
 }
 
 #[test]
+fn a_deletion_is_not_confirmed_for_a_partition_that_the_coordinator_does_not_know() {
+    check(&[], |journal, _| {
+        journal.delete_topic();
+        assert_eq!(journal.ask(Operation::Delete { state_epoch: 2 }), Err(StateError::UnknownPartition));
+    });
+}
+
+#[test]
 fn a_reset_keeps_pending_dead_letters() {
     check(&[], |journal, writer| {
         let letter = |offset| StoredRange { state: RangeState::Archiving, ..StoredRange::finished(offset, offset) };
