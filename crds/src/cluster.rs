@@ -14,6 +14,7 @@ use serde_json::Value;
 
 use crate::DeletionPolicy;
 use crate::access::AccessRule;
+use crate::audit::Audit;
 use crate::backup::{Backup, BackupStatus, RestoreFrom, RestoreStatus};
 use crate::bucket::{Bucket, BucketStatus};
 use crate::client_metrics::ClientMetrics;
@@ -25,7 +26,7 @@ use crate::maintenance::{Maintenance, MaintenanceStatus};
 use crate::network::NetworkPolicyPeer;
 use crate::rest_proxy::RestProxy;
 use crate::schema;
-use crate::security::{Authorization, AuthorizationStatus, CertificateAuthority, ListenerAuthentication};
+use crate::security::{Authorization, AuthorizationStatus, CertificateAuthority, ListenerAuthentication, OAuth};
 use crate::storage::Storage;
 use crate::template::{HostSpread, Resources, Template};
 
@@ -57,6 +58,7 @@ pub const MAX_CLUSTER_NAME_LENGTH: usize = 32;
     validation = Rule::new("!has(oldSelf.status) || !has(oldSelf.status.listeners) || oldSelf.status.listeners.all(s, s.bootstrapServers == '' || s.bootstrapServers.contains('.svc:') || oldSelf.spec.listeners.all(o, o.name != s.name || self.spec.listeners.all(l, l.name != s.name || (l.type == o.type && (!has(l.configuration) || !has(l.configuration.class) || (has(o.configuration) && has(o.configuration.class) && l.configuration.class == o.configuration.class))))))").message("type and class of a listener cannot change once it has an address outside of Kubernetes, since its clients would be locked out; add a listener with another name, move the clients, and remove the old one"),
     validation = Rule::new("self.metadata.name.matches('^[a-z]([-a-z0-9]*[a-z0-9])?$') && self.metadata.name.size() <= 32").message("metadata.name must begin with a letter, contain only a-z, 0-9 and -, and have at most 32 characters"),
     validation = Rule::new("!has(oldSelf.status) || !has(oldSelf.status.bucket) || !oldSelf.status.bucket.used || (has(self.spec.bucket) ? self.spec.bucket.url : '') in [oldSelf.status.bucket.url, has(oldSelf.spec.bucket) ? oldSelf.spec.bucket.url : '']").message("bucket cannot be removed, and its url cannot change, since the bucket may hold the only copy of records; to stop using the bucket, remove backup, and switch off remote.storage.enable in each topic"),
+    validation = Rule::new("has(self.spec.authorization) || !self.spec.listeners.exists(l, has(l.authentication) && l.authentication.type == 'service-account')").message("a listener with authentication by service-account needs spec.authorization, since any pod can get a token"),
     validation = Rule::new("has(self.spec.bucket) || (!has(self.spec.backup) && !has(self.spec.restoreFrom))").message("backup and restoreFrom need spec.bucket"),
     printcolumn(name = "Ready", type_ = "string", json_path = ".status.conditions[?(@.type==\"Ready\")].status"),
     printcolumn(name = "Available", type_ = "string", json_path = ".status.conditions[?(@.type==\"Available\")].status"),
@@ -160,6 +162,10 @@ pub struct ClusterSpec {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub authorization: Option<Authorization>,
 
+    /// The audit log. A change of this field restarts the brokers.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub audit: Option<Audit>,
+
     /// The CA that signs the certificates of the brokers.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cluster_ca: Option<CertificateAuthority>,
@@ -212,7 +218,7 @@ pub struct ClusterSpec {
 #[derive(KubeSchema, Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 #[x_kube(
-    validation = Rule::new("!has(self.authentication) || !(self.authentication.type in ['tls', 'plain']) || (has(self.tls) && self.tls)").message("authentication by tls or plain needs tls: true"),
+    validation = Rule::new("!has(self.authentication) || !(self.authentication.type in ['tls', 'plain', 'service-account']) || (has(self.tls) && self.tls)").message("authentication by tls, plain or service-account needs tls: true"),
     validation = Rule::new("self.type != 'internal' || !has(self.configuration) || !(has(self.configuration.advertisedHostTemplate) || has(self.configuration.brokers) || has(self.configuration.perBrokerAnnotationsTemplate) || (has(self.configuration.bootstrap) && (has(self.configuration.bootstrap.annotations) || has(self.configuration.bootstrap.nodePort))))").message("advertisedHostTemplate, brokers, annotations and nodePort are not for the type internal"),
     validation = Rule::new("!has(self.configuration) || !has(self.configuration.brokerCertChainAndKey) || (has(self.tls) && self.tls)").message("brokerCertChainAndKey needs tls: true"),
     validation = Rule::new("self.type == 'loadbalancer' || !has(self.configuration) || !(has(self.configuration.loadBalancerSourceRanges) || has(self.configuration.class))").message("loadBalancerSourceRanges and class are only for the type loadbalancer"),
@@ -257,6 +263,11 @@ pub struct Listener {
 }
 
 impl Listener {
+    /// The OAuth provider, if clients log in with its tokens.
+    pub fn oauth(&self) -> Option<&OAuth> {
+        self.authentication.as_ref()?.oauth.as_ref()
+    }
+
     /// The Secret with the listener's own certificate; `None` if the brokers present one signed by the cluster CA.
     pub fn own_certificate(&self) -> Option<&CertificateSource> {
         self.configuration.as_ref()?.broker_cert_chain_and_key.as_ref()

@@ -17,6 +17,7 @@ use kube_core as core;
 use kube_derive::KubeSchema;
 
 pub mod access;
+pub mod audit;
 pub mod backup;
 pub mod bucket;
 pub mod client_metrics;

@@ -29,6 +29,13 @@ pub const REST_PROXY_LABEL: &str = "odradek.dev/rest-proxy";
 pub const CONNECT_LABEL: &str = "odradek.dev/connect";
 /// Label of a Topic or Group that has lost a conflict. Unlike the status, it survives a restore from a backup.
 pub const CONFLICT_LABEL: &str = "odradek.dev/conflict";
+/// Label of the ConfigMap with the client files of a ServiceAccount. Its value is the name of the User.
+pub const USER_LABEL: &str = "odradek.dev/user";
+
+/// The audience of the tokens with which pods log in to a Cluster. Such a token is useless at another Cluster, and at the API server.
+pub fn token_audience(cluster: &str, namespace: &str) -> String {
+    format!("{cluster}.{namespace}.odradek.dev")
+}
 /// Annotation of a Connector. With `true`, it takes over a connector that the operator has not created.
 pub const TAKE_OVER_ANNOTATION: &str = "odradek.dev/take-over";
 /// Annotation of a Topic or Cluster that confirms one change which could delete records. Its value is the code in the

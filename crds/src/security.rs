@@ -8,6 +8,9 @@ use kube_derive::KubeSchema;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+/// A name, or a path of up to eight names in brackets. The brokers accept each text that matches.
+const CLAIM_PATTERN: &str = r"^([!-#%-Z^-~]([ -~]*[!-~])?|\[[!-&(-Z^-~]+\](\.?\[[!-&(-Z^-~]+\]){0,7})$";
+
 /// A certificate authority (CA).
 #[derive(KubeSchema, Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
@@ -43,7 +46,7 @@ pub struct CertificateAuthority {
 #[x_kube(validation = Rule::new("(self.type == 'oauth') == has(self.oauth)").message("type oauth and the field oauth need each other"))]
 pub struct ListenerAuthentication {
     /// tls uses a certificate signed by the clients CA; scram-sha-512, scram-sha-256 and plain use a password; oauth
-    /// uses a token.
+    /// uses a token of an OAuth provider; service-account uses the token of a pod's ServiceAccount.
     #[serde(rename = "type")]
     pub type_: AuthenticationType,
 
@@ -70,21 +73,75 @@ pub enum AuthenticationType {
     /// By a token of an OAuth provider.
     #[serde(rename = "oauth")]
     OAuth,
+    /// By a token that the kubelet projects into a pod.
+    #[serde(rename = "service-account")]
+    ServiceAccount,
+}
+
+impl AuthenticationType {
+    /// Whether clients log in with tokens, which the operator cannot issue.
+    pub fn uses_tokens(self) -> bool {
+        matches!(self, Self::OAuth | Self::ServiceAccount)
+    }
 }
 
 /// An OAuth provider, and which of its tokens are accepted.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[derive(KubeSchema, Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
+#[x_kube(
+    validation = Rule::new("has(self.jwksUri) || self.issuer.startsWith('https://') || self.issuer.startsWith('http://')").message("jwksUri is required unless the issuer is a URL"),
+    validation = Rule::new("has(self.groupsClaim) || !has(self.groupsPrefix)").message("groupsPrefix needs groupsClaim"),
+    validation = Rule::new("has(self.fallbackUserNameClaim) || !has(self.fallbackUserNamePrefix)").message("fallbackUserNamePrefix needs fallbackUserNameClaim")
+)]
 pub struct OAuth {
-    /// URL of the provider's keys (JWKS).
+    /// URL of the provider's keys (JWKS). Defaults to the one in the issuer's discovery document.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 2048), regex(pattern = r"^https?://.+"))]
-    pub jwks_uri: String,
+    pub jwks_uri: Option<String>,
     /// The issuer that a token must have.
     #[schemars(length(min = 1, max = 2048))]
     pub issuer: String,
     /// Accepted audiences. A token must name at least one.
     #[schemars(length(min = 1, max = 16), inner(length(min = 1, max = 256)), extend("x-kubernetes-list-type" = "set"))]
     pub audience: Vec<String>,
+
+    /// Secret whose entry ca.crt contains the CAs that sign the provider's certificate. The console uses it too. Defaults to
+    /// the public CAs.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(min = 1, max = 253), regex(pattern = r"^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$"))]
+    pub ca_secret: Option<String>,
+
+    /// The claim with the user's name: a name such as email, or a path such as `[user].[name]`. Defaults to sub. Choose one
+    /// that people cannot edit.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(min = 1, max = 256), regex(pattern = CLAIM_PATTERN))]
+    pub user_name_claim: Option<String>,
+
+    /// Text before each of these names. It keeps them apart from the users of other listeners.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(min = 1, max = 64))]
+    pub user_name_prefix: Option<String>,
+
+    /// The claim with the name if a token lacks userNameClaim, such as client_id for the tokens of programs.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(min = 1, max = 256), regex(pattern = CLAIM_PATTERN))]
+    pub fallback_user_name_claim: Option<String>,
+
+    /// Text before each name from fallbackUserNameClaim.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(min = 1, max = 64))]
+    pub fallback_user_name_prefix: Option<String>,
+
+    /// The claim with the user's groups, such as groups or `[realm_access].[roles]`. Teams and access control lists for
+    /// Group:NAME apply only if this is set.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(min = 1, max = 256), regex(pattern = CLAIM_PATTERN))]
+    pub groups_claim: Option<String>,
+
+    /// Text before the name of each group.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(min = 1, max = 64))]
+    pub groups_prefix: Option<String>,
 }
 
 /// What clients may do.

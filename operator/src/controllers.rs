@@ -27,6 +27,7 @@ use kube::runtime::reflector::{self, ObjectRef, Store};
 use kube::runtime::{Config, WatchStreamExt, applier, watcher};
 use kube::{Client, Resource, ResourceExt};
 use odradek_crds::{Cluster, Connect, Kind, User, names};
+use odradek_plan::audit::on_behalf_of;
 use odradek_plan::cluster::reference::{ClusterState, ReferencedCluster};
 use odradek_plan::kafka::ClusterKey;
 use odradek_plan::managed::resource::{cluster_key, is_reconciled};
@@ -264,6 +265,7 @@ async fn work<K: Cached>(
                     return requeue(Duration::from_millis(triggers::hash(&Instant::now()) % longest));
                 };
                 let reconciliation = reconcile(Arc::new(resource.clone()), Arc::clone(&context));
+                let reconciliation = on_behalf_of(kind, resource.meta(), reconciliation);
                 Box::pin(async move {
                     let _held = (worker, permit);
                     reconcile_with_metrics(kind, &context.metrics, RECONCILE_TIMEOUT, reconciliation).await

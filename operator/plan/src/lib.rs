@@ -9,6 +9,7 @@
 //! There is a module for each kind of resource: `Cluster`, `Topic`, `Group`, `User`, `Connect` and `Connector`. Start
 //! reading at `topic` for a small example, and then read `cluster`.
 
+pub mod audit;
 pub mod balancing;
 pub mod certificates;
 pub mod cluster;

@@ -51,7 +51,7 @@ impl ClientListener {
             ListenerAuthentication::None | ListenerAuthentication::Certificate => None,
             ListenerAuthentication::Scram(mechanism) => Some(mechanism.name()),
             ListenerAuthentication::Plain => Some("PLAIN"),
-            ListenerAuthentication::Token => Some("OAUTHBEARER"),
+            ListenerAuthentication::Token | ListenerAuthentication::ServiceAccount => Some("OAUTHBEARER"),
         }
     }
 
@@ -77,8 +77,10 @@ pub enum ListenerAuthentication {
     Scram(ScramMechanism),
     /// By a password that the client sends. It is checked against the same credentials as with SCRAM.
     Plain,
-    /// By a token.
+    /// By a token of an OAuth provider.
     Token,
+    /// By the token of a pod's ServiceAccount.
+    ServiceAccount,
 }
 
 /// The CA that signs the certificates of Users.
@@ -158,6 +160,7 @@ fn authentication(listener: &Listener) -> ListenerAuthentication {
         Some(AuthenticationType::ScramSha256) => ListenerAuthentication::Scram(ScramMechanism::Sha256),
         Some(AuthenticationType::Plain) => ListenerAuthentication::Plain,
         Some(AuthenticationType::OAuth) => ListenerAuthentication::Token,
+        Some(AuthenticationType::ServiceAccount) => ListenerAuthentication::ServiceAccount,
     }
 }
 

@@ -30,7 +30,9 @@ pub(crate) fn registry(registry: &ClientService) -> Vec<(&'static str, String)> 
         ListenerAuthentication::Scram(_) | ListenerAuthentication::Plain => {
             Some(("basic.auth.credentials.source", "SASL_INHERIT".into()))
         }
-        ListenerAuthentication::Token => Some(("bearer.auth.credentials.source", "SASL_OAUTHBEARER_INHERIT".into())),
+        ListenerAuthentication::Token | ListenerAuthentication::ServiceAccount => {
+            Some(("bearer.auth.credentials.source", "SASL_OAUTHBEARER_INHERIT".into()))
+        }
     });
     if let Some(ca) = &registry.ca {
         settings.push(("schema.registry.ssl.truststore.type", "PEM".into()));

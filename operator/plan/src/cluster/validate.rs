@@ -113,6 +113,7 @@ pub fn validate(cluster: &Cluster, observed: &ObservedCluster, operator: &Operat
         changed_settings: changed_settings(&settings, observed),
         settings,
         authorization: spec.authorization.clone(),
+        audit: spec.audit.clone(),
         cluster_ca,
         clients_ca,
         storage,

@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use k8s_openapi::api::core::v1::ResourceRequirements;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
 use odradek_crds::Cluster;
+use odradek_crds::audit::Audit;
 use odradek_crds::backup::Backup;
 use odradek_crds::bucket::Bucket;
 use odradek_crds::cluster::Listener;
@@ -79,6 +80,8 @@ pub struct ValidatedCluster {
     pub changed_settings: BTreeSet<String>,
     /// What clients may do; `None` for everything.
     pub authorization: Option<Authorization>,
+    /// `None` for the defaults of the brokers.
+    pub audit: Option<Audit>,
     /// The CA of the brokers' certificates.
     pub cluster_ca: AuthoritySource,
     /// The CA of the clients' certificates.

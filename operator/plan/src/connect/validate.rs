@@ -208,7 +208,7 @@ fn choose_listener<'a>(
     present: Option<&str>,
 ) -> Result<&'a String, ValidationError> {
     let login = |listener: &Listener| listener.authentication.as_ref().map(|authentication| authentication.type_);
-    let usable = || listeners.iter().filter(|listener| login(listener) != Some(AuthenticationType::OAuth));
+    let usable = || listeners.iter().filter(|listener| !login(listener).is_some_and(AuthenticationType::uses_tokens));
     let rank = |listener: &&Listener| {
         [
             has_authorization && login(listener).is_none(),
@@ -224,7 +224,7 @@ fn choose_listener<'a>(
         && let Some(lost) = present.filter(|name| usable().all(|listener| listener.name != *name))
     {
         let message = format!(
-            "spec.listener: required, since the workers' listener {lost} was removed or changed to oauth; name another \
+            "spec.listener: required, since the workers' listener {lost} was removed or changed to tokens; name another \
              listener of Cluster {}",
             connect.spec.cluster_ref.name
         );
@@ -235,9 +235,9 @@ fn choose_listener<'a>(
         let known: Vec<&str> = usable().map(|listener| listener.name.as_str()).collect();
         let problem = match given {
             Some(name) if !known.is_empty() => {
-                format!("has no listener {name} without oauth; use one of {}", known.join(", "))
+                format!("has no listener {name} without oauth or service-account; use one of {}", known.join(", "))
             }
-            _ => "has only listeners with oauth, for which the workers have no tokens; add a listener without oauth"
+            _ => "has only listeners with oauth or service-account, for which the workers have no tokens; add another listener"
                 .to_owned(),
         };
         let message = format!("spec.listener: Cluster {} {problem}", connect.spec.cluster_ref.name);

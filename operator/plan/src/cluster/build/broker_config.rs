@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 
 use k8s_openapi::api::core::v1::ConfigMap;
+use odradek_crds::audit::Audit;
 use odradek_crds::backup::RestorePolicy;
 use odradek_crds::bucket::{AddressingStyle, Bucket, UploadChecksum};
 use odradek_crds::cluster::{Listener, ListenerType};
@@ -45,6 +46,8 @@ struct BrokerConfig<'a> {
     coordination: Coordination<'a>,
     discovery: Discovery,
     log: LogConfig,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    audit: Option<&'a Audit>,
     #[serde(skip_serializing_if = "Option::is_none")]
     tiered_storage: Option<StoreConfig<'a>>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -207,6 +210,7 @@ pub(super) fn config_map(valid: &ValidatedCluster, broker: &Broker, restore: Opt
         tls,
         sasl,
     };
+    let audience = names::token_audience(&valid.name, &valid.namespace);
     let private = (Some(listener_security::private()), None);
     let host = names::advertised_host(&valid.name, &valid.namespace, broker.id);
     let private_address = format!("{host}:{}", names::PRIVATE_PORT);
@@ -223,7 +227,9 @@ pub(super) fn config_map(valid: &ValidatedCluster, broker: &Broker, restore: Opt
         broker_id: broker.id,
         data_folder: DATA_FOLDER,
         listeners: client_listeners(valid, broker)
-            .map(|(client, address)| listener(&client.name, client.port, address, listener_security::of(client)))
+            .map(|(client, address)| {
+                listener(&client.name, client.port, address, listener_security::of(client, &audience))
+            })
             .chain([listener(PRIVATE_LISTENER, names::PRIVATE_PORT, private_address, private)])
             .collect(),
         http: format!("0.0.0.0:{}", names::HTTP_PORT),
@@ -232,6 +238,7 @@ pub(super) fn config_map(valid: &ValidatedCluster, broker: &Broker, restore: Opt
         coordination: Coordination { kubernetes: KubernetesCoordination { cluster_name: &valid.name } },
         discovery: Discovery { host: names::brokers_host(&valid.name, &valid.namespace), port: names::PRIVATE_PORT },
         log: LogConfig { format: "json", level_file: format!("{CONFIG_FOLDER}/{LOG_LEVEL_FILE}") },
+        audit: valid.audit.as_ref(),
         tiered_storage: valid.bucket.as_ref().map(store_config),
         restore_from: valid.bucket.as_ref().zip(restore).map(|(bucket, source)| restore_config(bucket, source)),
         config,
@@ -264,7 +271,10 @@ pub fn serves(config_map: &ConfigMap, listener: &Listener, all: &[Listener]) -> 
     let has_port = |present: &Value, of: &Listener| present["bind"] == format!("0.0.0.0:{}", of.port);
     let has_port_conflict = !has_port(present, listener)
         && (all.iter().any(|other| has_port(present, other)) || configured().any(|other| has_port(other, listener)));
-    let (tls, sasl) = listener_security::of(listener);
-    let protocol = |of: &Value| json!([of["tls"]["certificate"], of["tls"]["clientAuth"], of["sasl"]["mechanisms"]]);
+    let (tls, sasl) = listener_security::of(listener, "");
+    let protocol = |of: &Value| {
+        let (tls, sasl) = (&of["tls"], &of["sasl"]);
+        json!([tls["certificate"], tls["clientAuth"], sasl["mechanisms"], sasl["serviceAccounts"].is_null()])
+    };
     !has_port_conflict && protocol(present) == protocol(&json!({"tls": tls, "sasl": sasl}))
 }

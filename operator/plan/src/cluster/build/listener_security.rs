@@ -5,8 +5,9 @@
 use std::collections::BTreeMap;
 
 use odradek_crds::cluster::Listener;
-use odradek_crds::security::AuthenticationType;
+use odradek_crds::security::{AuthenticationType, OAuth};
 use serde::Serialize;
+use serde_json::{Value, json};
 
 use crate::cluster::certificates::{OPERATOR_KEYS_FILE, listener_files};
 use crate::cluster::pod_layout::CERTIFICATES_FOLDER;
@@ -45,14 +46,26 @@ pub(super) struct Tls {
 pub(super) struct Sasl {
     mechanisms: [&'static str; 1],
     #[serde(skip_serializing_if = "Option::is_none")]
-    oauth_bearer: Option<OAuthBearer>,
+    oauth_bearer: Option<Value>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    service_accounts: Option<Value>,
 }
 
-#[derive(Serialize)]
-struct OAuthBearer {
-    keys: String,
-    issuer: String,
-    audience: Vec<String>,
+/// The file in the folder of certificates with the CAs of a listener's OAuth provider.
+pub(super) fn provider_authority_file(listener: &str) -> String {
+    format!("oauth-{listener}-ca.crt")
+}
+
+/// The keys of the broker's file are the fields of the spec, except for two.
+fn oauth_bearer(listener: &str, provider: &OAuth) -> Value {
+    let mut keys = json!(OAuth { jwks_uri: None, ca_secret: None, ..provider.clone() });
+    if let Some(url) = &provider.jwks_uri {
+        keys["keys"] = json!(url);
+    }
+    if provider.ca_secret.is_some() {
+        keys["keysCa"] = json!(path(&provider_authority_file(listener)));
+    }
+    keys
 }
 
 fn path(file: &str) -> String {
@@ -75,8 +88,8 @@ pub(super) fn private() -> Tls {
     Tls { operator_keys: Some(path(OPERATOR_KEYS_FILE)), ..tls(Some(AUTHORITY_FILE)) }
 }
 
-/// A listener for clients.
-pub(super) fn of(listener: &Listener) -> (Option<Tls>, Option<Sasl>) {
+/// A listener for clients. `audience` is what the tokens of ServiceAccounts must name.
+pub(super) fn of(listener: &Listener, audience: &str) -> (Option<Tls>, Option<Sasl>) {
     let type_ = listener.authentication.as_ref().map(|authentication| authentication.type_);
     let authority = (type_ == Some(AuthenticationType::Tls)).then_some(CLIENTS_AUTHORITY_FILE);
     let mut tls = (listener.tls == Some(true)).then(|| tls(authority));
@@ -88,15 +101,11 @@ pub(super) fn of(listener: &Listener) -> (Option<Tls>, Option<Sasl>) {
         Some(AuthenticationType::ScramSha512) => "SCRAM-SHA-512",
         Some(AuthenticationType::ScramSha256) => "SCRAM-SHA-256",
         Some(AuthenticationType::Plain) => "PLAIN",
-        Some(AuthenticationType::OAuth) => "OAUTHBEARER",
+        Some(AuthenticationType::OAuth | AuthenticationType::ServiceAccount) => "OAUTHBEARER",
     };
-    let provider = listener.authentication.as_ref().and_then(|authentication| authentication.oauth.clone());
-    let oauth_bearer = provider.map(|provider| OAuthBearer {
-        keys: provider.jwks_uri,
-        issuer: provider.issuer,
-        audience: provider.audience,
-    });
-    (tls, Some(Sasl { mechanisms: [mechanism], oauth_bearer }))
+    let oauth_bearer = listener.oauth().map(|provider| oauth_bearer(&listener.name, provider));
+    let service_accounts = (type_ == Some(AuthenticationType::ServiceAccount)).then(|| json!({"audience": audience}));
+    (tls, Some(Sasl { mechanisms: [mechanism], oauth_bearer, service_accounts }))
 }
 
 /// The value of `super.users`, which may be empty; `None` if a broker with these settings checks no ACLs.

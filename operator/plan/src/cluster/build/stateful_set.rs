@@ -21,7 +21,9 @@ use odradek_crds::names;
 use odradek_crds::template::PodTemplate;
 
 use super::broker_config::{client_listeners, settings_of};
-use super::listener_security::{AUTHORITY_FILE, CERTIFICATE_FILE, CLIENTS_AUTHORITY_FILE, KEY_FILE, super_users};
+use super::listener_security::{
+    AUTHORITY_FILE, CERTIFICATE_FILE, CLIENTS_AUTHORITY_FILE, KEY_FILE, provider_authority_file, super_users,
+};
 use super::{broker_selector, cluster_selector, labels, owned_metadata, scheduling, urgency};
 use crate::cluster::certificates::{OPERATOR_KEYS_FILE, listener_files};
 use crate::cluster::external::{advertises_node, to_text};
@@ -367,19 +369,25 @@ fn certificates_volume(valid: &ValidatedCluster, broker: &Broker) -> Volume {
     let copies: Vec<String> = with_own.flat_map(|listener| listener_files(&listener.name)).collect();
     let mut presented = vec![("tls.crt", CERTIFICATE_FILE), ("tls.key", KEY_FILE)];
     presented.extend(copies.iter().map(|file| (file.as_str(), file.as_str())));
+    let mut sources = vec![
+        secret(names::broker_certificate(&valid.name, broker.id), &presented),
+        secret(
+            names::private_trust(&valid.name),
+            &[("ca.crt", AUTHORITY_FILE), (OPERATOR_KEYS_FILE, OPERATOR_KEYS_FILE)],
+        ),
+        secret(names::clients_ca_certificate(&valid.name), &[("ca.crt", CLIENTS_AUTHORITY_FILE)]),
+    ];
+    for listener in &valid.listeners {
+        if let Some(name) = listener.oauth().and_then(|provider| provider.ca_secret.clone()) {
+            // A missing CA of a provider stops its logins, but must not keep a broker from starting.
+            let mut source = secret(name, &[("ca.crt", &provider_authority_file(&listener.name))]);
+            source.secret.iter_mut().for_each(|secret| secret.optional = Some(true));
+            sources.push(source);
+        }
+    }
     Volume {
         name: CERTIFICATES_VOLUME.into(),
-        projected: Some(ProjectedVolumeSource {
-            sources: Some(vec![
-                secret(names::broker_certificate(&valid.name, broker.id), &presented),
-                secret(
-                    names::private_trust(&valid.name),
-                    &[("ca.crt", AUTHORITY_FILE), (OPERATOR_KEYS_FILE, OPERATOR_KEYS_FILE)],
-                ),
-                secret(names::clients_ca_certificate(&valid.name), &[("ca.crt", CLIENTS_AUTHORITY_FILE)]),
-            ]),
-            ..ProjectedVolumeSource::default()
-        }),
+        projected: Some(ProjectedVolumeSource { sources: Some(sources), ..ProjectedVolumeSource::default() }),
         ..Volume::default()
     }
 }

@@ -6,7 +6,7 @@ use kube_core::ResourceExt;
 use odradek_crds::cluster::Listener;
 use odradek_crds::console::{Console, Oidc};
 use odradek_crds::security::AuthenticationType;
-use odradek_crds::user::{AclOperation, AclResourceType, AclRule};
+use odradek_crds::user::{AclOperation, AclResourceType, AclRule, SecretKeyRef};
 use odradek_crds::{Cluster, GROUP};
 
 use super::fields::{self, allow, refusal};
@@ -62,7 +62,12 @@ pub(super) fn validate(
 /// Adds the login through a provider, which a listener with tokens needs and no other one allows.
 fn add_provider(service: &mut HttpService, oidc: Option<Oidc>, listener: &Listener) -> Result<(), ValidationError> {
     let name = &listener.name;
-    match (oidc, listener.authentication.as_ref().and_then(|authentication| authentication.oauth.as_ref())) {
+    match (oidc, listener.oauth()) {
+        (_, None) if fields::authentication(listener) == Some(AuthenticationType::ServiceAccount) => {
+            let problem =
+                format!("listener: listener {name} is only for pods; use a listener with passwords or with oauth");
+            Err(refusal(KIND, "NoLogin", &problem))
+        }
         (None, None) => Ok(()),
         (Some(Oidc { issuer, client_id, client_secret_ref, scope }), Some(provider)) => {
             let issuer = issuer.unwrap_or_else(|| provider.issuer.clone());
@@ -73,6 +78,12 @@ fn add_provider(service: &mut HttpService, oidc: Option<Oidc>, listener: &Listen
                 volume: "oidc",
                 option: "--oidc-client-secret-file",
                 source,
+            }));
+            service.secret_files.extend(provider.ca_secret.clone().map(|name| SecretFile {
+                field: "listener (its oauth.caSecret)",
+                volume: "oidc-ca",
+                option: "--oidc-ca-file",
+                source: SecretKeyRef { name, key: "ca.crt".to_owned() },
             }));
             Ok(())
         }

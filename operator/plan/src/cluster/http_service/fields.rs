@@ -96,7 +96,8 @@ pub(super) fn listener<'a>(
             Some(AuthenticationType::ScramSha512 | AuthenticationType::ScramSha256 | AuthenticationType::Plain) => 1,
             None => 2,
             Some(AuthenticationType::OAuth) => 3,
-            Some(AuthenticationType::Tls) => 4,
+            Some(AuthenticationType::ServiceAccount) => 4,
+            Some(AuthenticationType::Tls) => 5,
         };
         (login, listener.type_ != ListenerType::Internal, listener.tls != Some(true))
     };
@@ -117,7 +118,7 @@ pub(super) fn account(listener: &Listener, acls: Vec<AclRule>) -> Option<Account
         // Brokers check the passwords of PLAIN against the credentials of SCRAM.
         AuthenticationType::ScramSha512 | AuthenticationType::Plain => user::AuthenticationType::ScramSha512,
         AuthenticationType::ScramSha256 => user::AuthenticationType::ScramSha256,
-        AuthenticationType::OAuth | AuthenticationType::Tls => return None,
+        AuthenticationType::OAuth | AuthenticationType::ServiceAccount | AuthenticationType::Tls => return None,
     };
     Some(Account { listener: listener.name.clone(), type_, acls })
 }

@@ -68,7 +68,7 @@ fn account(
     callers: &Listener,
     all: &[Listener],
 ) -> Result<Option<Account>, ValidationError> {
-    if fields::authentication(callers) != Some(AuthenticationType::OAuth) {
+    if !fields::authentication(callers).is_some_and(AuthenticationType::uses_tokens) {
         return Ok(fields::account(callers, acls));
     }
     fields::account(fields::listener(kind, None, None, false, all)?, acls).map(Some).ok_or_else(|| {
