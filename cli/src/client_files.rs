@@ -155,6 +155,10 @@ fn secret_name<'a>(user: &'a User, object: &Object) -> Result<&'a str> {
         user.spec.authentication.type_ != AuthenticationType::OAuth,
         "{object} has the type oauth, and therefore no Secret; its clients get their tokens from the OAuth provider"
     );
+    ensure!(
+        user.spec.authentication.type_ != AuthenticationType::ServiceAccount,
+        "{object} has the type service-account, and therefore no Secret; its pods mount the ConfigMap with its name"
+    );
     user.status.as_ref().and_then(|status| status.secret.as_deref()).with_context(|| {
         let reason = not_ready(user).unwrap_or_default();
         format!("{object} has no Secret yet: {reason}; try again when its condition Ready is true")

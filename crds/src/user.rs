@@ -13,7 +13,8 @@ use crate::schema;
 use crate::template::ObjectTemplate;
 use crate::topic::ClusterRef;
 
-/// The desired state of a user. Its name in Kafka is metadata.name, or CN=<metadata.name> with tls authentication.
+/// The desired state of a user. Its name in Kafka is metadata.name, unless its authentication says otherwise: it is
+/// `CN=NAME` with tls, and `system:serviceaccount:NAMESPACE:NAME` with service-account.
 #[derive(CustomResource, KubeSchema, Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[kube(
     group = "odradek.dev",
@@ -29,6 +30,7 @@ use crate::topic::ClusterRef;
     doc = "A user of a Kafka cluster managed by Odradek.",
     validation = Rule::new("!has(oldSelf.status) || !has(oldSelf.status.username) || self.spec.clusterRef == oldSelf.spec.clusterRef").message("clusterRef cannot change once the brokers know the user; create another User"),
     validation = Rule::new("self.spec.authentication.type != 'tls' || self.metadata.name.size() <= 64").message("the name of a user with a certificate has at most 64 characters"),
+    validation = Rule::new("self.spec.authentication.type != 'service-account' || self.metadata.name.size() <= 63").message("the name of a user for a ServiceAccount has at most 63 characters"),
     printcolumn(name = "Cluster", type_ = "string", json_path = ".spec.clusterRef.name"),
     printcolumn(name = "Auth", type_ = "string", json_path = ".spec.authentication.type"),
     printcolumn(
@@ -77,14 +79,24 @@ pub struct UserSpec {
 #[serde(rename_all = "camelCase")]
 #[x_kube(
     validation = Rule::new("!has(self.password) || self.type.startsWith('scram-')").message("only scram-sha-256 and scram-sha-512 have a password"),
+    validation = Rule::new("!has(self.username) || self.type == 'oauth'").message("username is for type oauth"),
+    validation = Rule::new("!has(self.username) || !(self.username.startsWith('system:') || self.username.startsWith('Group:') || self.username.startsWith('User:') || self.username in ['*', 'ANONYMOUS'])").message("username is the name in the token, and cannot be * or ANONYMOUS or begin with User:, Group: or system:"),
     validation = Rule::new("self.type == 'tls' || (!has(self.validityDays) && !has(self.renewalDays))").message("validityDays and renewalDays are for type tls"),
     validation = Rule::new("!has(self.validityDays) || !has(self.renewalDays) || self.renewalDays < self.validityDays").message("renewalDays must be less than validityDays")
 )]
 pub struct Authentication {
     /// tls uses a certificate; scram-sha-256 and scram-sha-512 use a password. With oauth, an OAuth provider
-    /// authenticates the user, and the operator manages only access control lists and quotas.
+    /// authenticates the user, and the operator manages only access control lists and quotas. With service-account,
+    /// pods log in as the ServiceAccount that has the namespace and the name of this User, and the operator writes their client
+    /// files to a ConfigMap with that name.
     #[serde(rename = "type")]
     pub type_: AuthenticationType,
+
+    /// For oauth: the name that the listener takes from the user's tokens, such as alice@example.com. Defaults to
+    /// metadata.name. A change revokes the access of the former name.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(min = 1, max = 120))]
+    pub username: Option<String>,
 
     /// The password. By default the operator generates one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -113,9 +125,12 @@ pub enum AuthenticationType {
     /// A password, by SCRAM with SHA-512.
     #[serde(rename = "scram-sha-512")]
     ScramSha512,
-    /// A token of an OAuth provider, whose subject is the name of the user.
+    /// A token of an OAuth provider.
     #[serde(rename = "oauth")]
     OAuth,
+    /// A token of the ServiceAccount with the User's namespace and name.
+    #[serde(rename = "service-account")]
+    ServiceAccount,
 }
 
 /// The source of a user's password.
@@ -146,10 +161,49 @@ pub struct Authorization {
     #[serde(rename = "type")]
     pub type_: AuthorizationType,
 
-    /// All access control lists of the user. The operator removes any that are not listed here.
+    /// Abbreviations for the usual access control lists.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(max = 32), extend("x-kubernetes-list-type" = "atomic"))]
+    pub roles: Vec<RoleBinding>,
+
+    /// Access control lists in addition to the roles. The operator removes any that neither field lists.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 128), extend("x-kubernetes-list-type" = "atomic"))]
     pub acls: Vec<AclRule>,
+}
+
+/// A role for the topics, consumer groups and transactional ids with one name or prefix.
+#[derive(KubeSchema, Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+#[x_kube(validation = Rule::new("has(self.name) != has(self.prefix)").message("a role needs either name or prefix"))]
+pub struct RoleBinding {
+    /// Viewer describes topics and consumer groups with their settings. Reader also reads topics; to join a consumer group, it
+    /// needs a rule in acls, since that permission can reset offsets. Writer also writes to topics and uses transactional ids.
+    /// Owner may do everything.
+    pub role: Role,
+
+    /// The name of the resources; * for all.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(min = 1, max = 255))]
+    pub name: Option<String>,
+
+    /// The prefix of the names of the resources.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(min = 1, max = 255))]
+    pub prefix: Option<String>,
+}
+
+/// A set of permissions. Each role includes the one before it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub enum Role {
+    /// Describe and DescribeConfigs on topics and consumer groups.
+    Viewer,
+    /// Also Read on topics.
+    Reader,
+    /// Also Write on topics and transactional ids.
+    Writer,
+    /// All on topics, consumer groups and transactional ids.
+    Owner,
 }
 
 /// How brokers decide what a user may do.
@@ -305,6 +359,11 @@ pub struct UserStatus {
     #[schemars(length(max = 253))]
     pub secret: Option<String>,
 
+    /// Name of the ConfigMap that contains the client files for a ServiceAccount.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(max = 253))]
+    pub config_map: Option<String>,
+
     /// When the user's certificate expires.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(schema_with = "schema::time")]
@@ -320,6 +379,13 @@ impl User {
     /// Name of the user in Kafka. With tls authentication, this is the certificate's subject.
     pub fn username(&self) -> String {
         let name = self.metadata.name.as_deref().unwrap_or_default();
-        if self.spec.authentication.type_ == AuthenticationType::Tls { format!("CN={name}") } else { name.to_owned() }
+        match self.spec.authentication.type_ {
+            AuthenticationType::Tls => format!("CN={name}"),
+            AuthenticationType::ServiceAccount => {
+                format!("system:serviceaccount:{}:{name}", self.metadata.namespace.as_deref().unwrap_or_default())
+            }
+            AuthenticationType::OAuth => self.spec.authentication.username.as_deref().unwrap_or(name).to_owned(),
+            AuthenticationType::ScramSha256 | AuthenticationType::ScramSha512 => name.to_owned(),
+        }
     }
 }

@@ -178,8 +178,9 @@ async fn run_managed<K: Reconcile + Cached>(
 }
 
 async fn run_users(scope: Scope, context: Arc<Context>) {
-    let (store, queue) =
+    let (store, mut queue) =
         watch(user::KIND, &scope, &context, &context.users, dependents::of_users(Arc::clone(&context)));
+    queue.push(related::<ConfigMap, _>(&scope, &context, names::USER_LABEL));
     let revocations = user::known_users::revoke_after_deletions(Arc::clone(&context));
     let is_routine =
         |user: &User| !context.users.take_changed(&NamespacedName::of(user)) && users::status::is_reconciled(user);

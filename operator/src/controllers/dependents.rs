@@ -150,10 +150,10 @@ fn trigger_rivals<K: ManagedResource>(cache: &Cache<K>, changed: &BTreeMap<Strin
 
 /// Triggers the other Users with the same name, the Connect of a User, and the revocations once a User no longer needs its name.
 pub(super) fn of_users(context: Arc<Context>) -> impl FnMut(&Event<DeserializeGuard<User>>) + Send {
-    use user::validate::{claim, cluster_key};
+    use user::validate::{base_name, claim, cluster_key};
     let rank = |of: &User| Rank {
         cluster: cluster_key(of),
-        name: of.name_any(),
+        name: base_name(of),
         claim: claim(of),
         signature: None,
         uid: of.uid(),
@@ -168,7 +168,7 @@ pub(super) fn of_users(context: Arc<Context>) -> impl FnMut(&Event<DeserializeGu
         }
         let changed = by_name(by_rank.changes(event, |user| user.0.as_ref().ok().map(rank)));
         if !changed.is_empty() {
-            let ranks = |other: &User| changed.get(other.metadata.name.as_ref()?);
+            let ranks = |other: &User| changed.get(&base_name(other));
             context.users.trigger(|other| ranks(other).is_some_and(|ranks| has_rival(ranks, &rank(other))));
         }
         let changes = by_needs.changes(event, |user| user.0.as_ref().ok().map(needs));

@@ -9,19 +9,21 @@ use std::time::{Duration, Instant};
 
 use anyhow::Context as _;
 use k8s_openapi::api::core::v1::{ObjectReference, Secret};
-use kube::api::{Api, ApiResource, DynamicObject};
+use kube::api::{Api, ApiResource, DynamicObject, ObjectMeta};
 use kube::core::DeserializeGuard;
 use kube::runtime::events::EventType;
 use kube::{Resource, ResourceExt};
 use odradek_crds::{Cluster, User};
+use odradek_plan::audit::on_behalf_of;
 use odradek_plan::cluster::reference::{CLUSTER_NOT_AVAILABLE, ClusterState};
 use odradek_plan::kafka::ClusterKey;
-use odradek_plan::user::known_users::{self, has_access, is_admitted, is_needed};
+use odradek_plan::user::holder::without_certificate_prefix;
+use odradek_plan::user::known_users::{self, has_access, is_admitted, is_needed, service_account_name};
 use odradek_plan::user::reconcile::{enforce_limits, remove_refused_acls, revoke};
 use odradek_plan::user::revocations::Revocation;
 use odradek_plan::user::secret;
 use odradek_plan::user::status::UserOutcome;
-use odradek_plan::user::validate::cluster_key;
+use odradek_plan::user::validate::{base_name, cluster_key};
 use serde_json::json;
 use tracing::{info, warn};
 
@@ -31,6 +33,7 @@ use crate::calls::{CallError, with_timeout};
 use crate::context::Context;
 use crate::context::known_users::ClusterUsers;
 use crate::planted::PlantedBug;
+use crate::triggers::NamespacedName;
 use crate::{live_cluster, triggers, user_list};
 
 /// Time in which further deletions are handled together, as after the deletion of a namespace.
@@ -43,7 +46,7 @@ const BATCH: usize = 32;
 /// one timeout for each user.
 const MAX_FAILURE_TIME: Duration = Duration::from_secs(2);
 
-/// The Users of a Cluster with this name, as the API server has them now, and without the names in their statuses that cannot be
+/// The Users of a Cluster with this base name, as the API server has them now, and without the names in their statuses that cannot be
 /// trusted. `own` is one of them that the caller has just read; it is the first of the result. The caller holds the lock of the
 /// name, so their status is final. One that the cache lacks has not been reconciled.
 pub(super) async fn live_users(
@@ -53,18 +56,18 @@ pub(super) async fn live_users(
     state: &ClusterState,
     context: &Context,
 ) -> Result<Vec<Arc<User>>, CallError> {
-    let own_namespace = own.as_ref().and_then(ResourceExt::namespace);
+    let own_key = own.as_ref().map(NamespacedName::of);
     let mut live = Vec::from_iter(own);
-    for cached in context.users.select(|user| {
-        user.metadata.name.as_deref() == Some(name)
-            && user.metadata.namespace != own_namespace
-            && cluster_key(user) == *cluster
-    }) {
-        let users =
-            Api::<DeserializeGuard<User>>::namespaced(context.client.clone(), &cached.namespace().unwrap_or_default());
-        match with_timeout(format!("get User {name}"), users.get_opt(name)).await {
+    let is_sibling = |user: &User| base_name(user) == name && cluster_key(user) == *cluster;
+    for cached in context.users.select(|user| may_have_name(user, name) && is_sibling(user)) {
+        let key = NamespacedName::of(&*cached);
+        if own_key.as_ref() == Some(&key) {
+            continue;
+        }
+        let users = Api::<DeserializeGuard<User>>::namespaced(context.client.clone(), &key.namespace);
+        match with_timeout(format!("get User {}", key.name), users.get_opt(&key.name)).await {
             Ok(None) => {}
-            Ok(Some(DeserializeGuard(Ok(user)))) => live.extend((cluster_key(&user) == *cluster).then_some(user)),
+            Ok(Some(DeserializeGuard(Ok(user)))) => live.extend(is_sibling(&user).then_some(user)),
             Err(error) if error.code() != Some(403) => return Err(error),
             // The User has just become unreadable, or the operator has lost its permissions in that namespace.
             Ok(Some(_)) | Err(_) => live.push(Arc::unwrap_or_clone(cached)),
@@ -89,12 +92,18 @@ pub(super) async fn live_users(
     Ok(live.into_iter().map(Arc::new).collect())
 }
 
+/// Rules most Users out without an allocation, since each reconciliation visits all of them.
+fn may_have_name(user: &User, base_name: &str) -> bool {
+    user.spec.authentication.username.is_some()
+        || user.metadata.name.as_deref() == Some(known_users::resource_name(base_name))
+}
+
 /// Gives a User that was restored without its status the name that both the list and its Secret confirm. Otherwise it would count
 /// as the successor of a deleted User, and lose its access during a pause, or its name to a rival.
 async fn recover_name(user: &mut User, users: &ClusterUsers, context: &Context) -> Result<(), CallError> {
     let (name, namespace) = (user.name_any(), user.namespace().unwrap_or_default());
     let is_listed = |username: &String| users.namespace_of(username).as_ref() == Some(&namespace);
-    let listed: Vec<String> = known_users::usernames(&name).into_iter().filter(is_listed).collect();
+    let listed: Vec<String> = known_users::usernames(&base_name(user)).into_iter().filter(is_listed).collect();
     // A User that has lost its name still has `status.secret`.
     let was_applied = user.status.as_ref().is_some_and(|status| status.username.is_some() || status.secret.is_some());
     if was_applied || listed.is_empty() {
@@ -120,24 +129,39 @@ async fn unreadable_owner(
     namespace: &str,
     context: &Context,
 ) -> Result<Option<User>, CallError> {
-    let name = known_users::resource_name(username);
-    if context.users.get(&ClusterKey { namespace: namespace.to_owned(), name: name.to_owned() }).is_none() {
-        return Ok(None);
-    }
     let users =
         Api::<DynamicObject>::namespaced_with(context.client.clone(), namespace, &ApiResource::erase::<User>(&()));
-    let live = match with_timeout(format!("get User {name}"), users.get_opt(name)).await {
-        Err(error) if error.code() == Some(403) => {
-            return Ok(Some(known_users::stand_in(username, namespace, cluster)));
+    for name in possible_owners(cluster, username, namespace, context) {
+        let live = match with_timeout(format!("get User {name}"), users.get_opt(&name)).await {
+            Err(error) if error.code() == Some(403) => {
+                return Ok(Some(known_users::stand_in(username, namespace, cluster)));
+            }
+            found => found?,
+        };
+        let Some(live) = live else { continue };
+        let has_name = live.metadata.deletion_timestamp.is_none() && live.data["status"]["username"] == username;
+        let owner = match serde_json::from_value::<User>(json!(live)) {
+            Ok(user) => Some(user).filter(|user| {
+                cluster_key(user) == *cluster && base_name(user) == without_certificate_prefix(username)
+            }),
+            Err(_) => has_name.then(|| known_users::stand_in(username, namespace, cluster)),
+        };
+        if owner.is_some() {
+            return Ok(owner);
         }
-        found => found?,
-    };
-    let Some(live) = live else { return Ok(None) };
-    let has_name = live.metadata.deletion_timestamp.is_none() && live.data["status"]["username"] == username;
-    Ok(match serde_json::from_value::<User>(json!(live)) {
-        Ok(user) => Some(user).filter(|user| cluster_key(user) == *cluster),
-        Err(_) => has_name.then(|| known_users::stand_in(username, namespace, cluster)),
-    })
+    }
+    Ok(None)
+}
+
+/// The names of the cached Users that may own a listed name although the cache does not show that. Any unreadable User may have
+/// the field `username`. That counts only in the Cluster's namespace, since a tenant could cause many calls with it.
+fn possible_owners(cluster: &ClusterKey, username: &str, namespace: &str, context: &Context) -> Vec<String> {
+    let name = known_users::resource_name(username);
+    let owners = context.users.filter(|user| {
+        user.meta().namespace.as_deref() == Some(namespace)
+            && (user.meta().name.as_deref() == Some(name) || user.0.is_err() && namespace == cluster.namespace)
+    });
+    owners.iter().map(|user| user.name_any()).collect()
 }
 
 /// Lists a name for the namespace of a User, before the brokers get to know it. Fails if the namespace has no room for another
@@ -253,7 +277,11 @@ async fn revoke_batch(
     context.users.visit(|user| {
         let metadata = user.map_or_else(|metadata| metadata, |user| &user.metadata);
         let (Some(name), Some(namespace)) = (&metadata.name, &metadata.namespace) else { return };
-        for username in known_users::usernames(name) {
+        let usernames = match user {
+            Ok(user) => known_users::usernames(&base_name(user)).to_vec(),
+            Err(_) => known_users::usernames(name).into_iter().chain([service_account_name(namespace, name)]).collect(),
+        };
+        for username in usernames {
             if context.planted.has(PlantedBug::UnreadableUserNotRevoked) && user.is_err() {
                 listed.remove(&username);
             }
@@ -284,12 +312,15 @@ async fn revoke_batch(
             context.known_users.deletion.notify_one();
             continue;
         }
-        let _name = users.lock_name(known_users::resource_name(&username)).await;
+        let _name = users.lock_name(without_certificate_prefix(&username)).await;
         if users.namespace_of(&username).as_ref() != Some(&namespace) {
             continue;
         }
         let begun = Instant::now();
-        match Box::pin(revoke_unless_needed(key, &username, &namespace, is_unreadable, context)).await {
+        let name = Some(known_users::resource_name(&username).to_owned());
+        let resource = ObjectMeta { namespace: Some(namespace.clone()), name, ..ObjectMeta::default() };
+        let revocation = Box::pin(revoke_unless_needed(key, &username, &namespace, is_unreadable, context));
+        match on_behalf_of("deleted or excluded User", &resource, revocation).await {
             Ok(false) => {}
             Ok(true) => {
                 let cause = if is_admitted(&username, &namespace, key, &state) { "deleted" } else { "excluded" };
@@ -322,9 +353,16 @@ async fn revoke_unless_needed(
     context: &Context,
 ) -> anyhow::Result<bool> {
     // A User that the cache lacks has not been reconciled, so the usual deletion needs no call to the API server.
-    if context.users.has_name(known_users::resource_name(username))
-        && Box::pin(keep_if_needed(key, username, namespace, is_unreadable, context)).await?
-    {
+    let name = without_certificate_prefix(username);
+    let is_cached = context.users.has_name(known_users::resource_name(username))
+        || !context
+            .users
+            .filter(|user| match &user.0 {
+                Ok(user) => may_have_name(user, name) && base_name(user) == name,
+                Err(invalid) => invalid.metadata.namespace.as_ref() == Some(&key.namespace),
+            })
+            .is_empty();
+    if is_cached && Box::pin(keep_if_needed(key, username, namespace, is_unreadable, context)).await? {
         return Ok(false);
     }
     revoke(key, username, &*context.kafka).await?;
@@ -342,7 +380,7 @@ async fn keep_if_needed(
 ) -> anyhow::Result<bool> {
     let Some(cluster) = live_cluster::find(key, context).await? else { return Ok(true) };
     let (state, kafka) = (ClusterState::of(&cluster), &*context.kafka);
-    let live = live_users(key, known_users::resource_name(username), None, &state, context).await?;
+    let live = live_users(key, without_certificate_prefix(username), None, &state, context).await?;
     if !is_needed(&live, username, key, &state) {
         return Ok(false);
     }

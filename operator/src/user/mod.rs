@@ -9,6 +9,7 @@ mod certificate;
 pub mod known_users;
 mod own_secret;
 mod password;
+mod service_account;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -47,6 +48,8 @@ pub const KIND: &str = Kind::User.name();
 
 /// Requeue interval if there is nothing to do, to detect changes made in Kafka.
 const RESYNC: Duration = Duration::from_mins(5);
+/// ServiceAccounts are not watched. With this interval, the access of a deleted one ends within five minutes.
+const SERVICE_ACCOUNT_RESYNC: Duration = Duration::from_mins(4);
 /// Requeue interval of a User that waits for its Cluster or conflicts with another User. A change of those triggers a
 /// reconciliation earlier.
 const BLOCKED_RESYNC: Duration = Duration::from_mins(2);
@@ -60,10 +63,10 @@ const CACHE_RETRY: Duration = Duration::from_secs(1);
 /// Fails if a call to the API server fails, for example while reading the Users or writing the status. An invalid spec
 /// is reported in the status instead.
 pub async fn reconcile(user: &User, cluster: &ClusterState, context: &Context) -> Result<Action, ReconcileError> {
-    let (name, key) = (user.name_any(), validate::cluster_key(user));
+    let (name, base_name, key) = (user.name_any(), validate::base_name(user), validate::cluster_key(user));
     // Locks the username until the status is written: the next reconciliation reads its owner from that status.
     let _name_lock = match cluster {
-        ClusterState::Exists(_) => Some(context.known_users.of(&key).lock_name(&name).await),
+        ClusterState::Exists(_) => Some(context.known_users.of(&key).lock_name(&base_name).await),
         ClusterState::NotFound | ClusterState::Deleting => None,
     };
     // Reads the User again, since the cached one may lack the status that the previous reconciliation has written.
@@ -82,7 +85,7 @@ pub async fn reconcile(user: &User, cluster: &ClusterState, context: &Context) -
         return Ok(Action::await_change());
     }
     let had_name = validate::is_managed(&user);
-    let mut siblings = known_users::live_users(&key, &name, Some(user), cluster, context).await?;
+    let mut siblings = known_users::live_users(&key, &base_name, Some(user), cluster, context).await?;
     let (mut user, siblings) = (Arc::unwrap_or_clone(siblings.remove(0)), &siblings);
     // Later writes compare with this copy, so they would skip a name that was recovered after a restore.
     if let Some(recovered) = user.status.as_ref().filter(|status| !had_name && status.username.is_some()) {
@@ -91,6 +94,11 @@ pub async fn reconcile(user: &User, cluster: &ClusterState, context: &Context) -
     // If the volumes were restored without the list, paused and invalid Users have to join the new list too.
     if let (ClusterState::Exists(_), Some(known)) = (cluster, validate::managed_name(&user))
         && let Err(outcome) = known_users::record(&user, known, cluster, context).await
+    {
+        return update_status(&user, &outcome, context).await;
+    }
+    if validate::check_name(&user, siblings, cluster).is_ok()
+        && let Err(outcome) = Box::pin(service_account::check_exists(&user, cluster, context)).await
     {
         return update_status(&user, &outcome, context).await;
     }
@@ -155,7 +163,7 @@ async fn refuse(
     };
     let ClusterState::Exists(cluster) = &state else { return Ok(UserOutcome::Invalid(errors)) };
     let is_excluded = validate::is_excluded(user, &errors, cluster);
-    let (name, listed) = (user.name_any(), context.known_users.of(&key));
+    let (name, listed) = (validate::base_name(user), context.known_users.of(&key));
     let ended = async {
         for username in usernames(&name) {
             if listed.namespace_of(&username) != user.namespace() || is_needed(siblings, &username, &key, &state) {
@@ -207,7 +215,11 @@ async fn manage(
     let desired = &valid.desired;
     let written;
     let (mut awaits_trust, mut pending) = (false, None);
-    let (mut secret, mut certificate_expires_at) = (Some(user.name_any()), None);
+    let (mut secret, mut config_map, mut certificate_expires_at) = (Some(user.name_any()), None, None);
+    let is_service_account = user.spec.authentication.type_ == AuthenticationType::ServiceAccount;
+    if !is_service_account {
+        Box::pin(service_account::delete_files(user, context)).await?;
+    }
     if let Some(mechanism) = desired.mechanism {
         let mut live = own_secret::read(user, context).await?;
         let credential = password::determine(user, live.as_ref(), context).await?;
@@ -237,7 +249,18 @@ async fn manage(
         certificate_expires_at = Some(signed.expires_at);
     } else {
         alter(user, valid, None, context).await?;
-        (written, secret) = (own_secret::delete(user, context).await.map(|()| None), None);
+        let files = async {
+            own_secret::delete(user, context).await?;
+            if !is_service_account {
+                return Ok(None);
+            }
+            let listener = service_account::write_files(user, cluster, context).await?;
+            config_map = listener.map(|_| user.name_any()).or_else(|| user.status.as_ref()?.config_map.clone());
+            pending =
+                listener.map(|listener| listener.name.clone()).filter(|name| cluster.pending_listeners.contains(name));
+            Ok(odradek_plan::user::service_account::obstacle(desired, listener.is_some()))
+        };
+        (written, secret) = (Box::pin(files).await, None);
     }
     if written.is_err() || awaits_trust || pending.is_some() || cluster.awaits_authorization {
         record_name(user, context).await?;
@@ -262,7 +285,7 @@ async fn manage(
         return Err(waiting);
     }
     let is_limited = cluster.has_authorization && !limits::denials(user, &desired.acls, cluster).is_empty();
-    Ok(UserOutcome::Managed { secret, certificate_expires_at, obstacles, is_limited })
+    Ok(UserOutcome::Managed { secret, config_map, certificate_expires_at, obstacles, is_limited })
 }
 
 /// Renews the certificates of a paused User, and checks whether the user works.
@@ -290,8 +313,12 @@ async fn renew_certificates(
     context: &Context,
 ) -> Result<Option<Secret>, UserOutcome> {
     let ClusterState::Exists(cluster) = cluster else { return Ok(None) };
-    if user.spec.authentication.type_ == AuthenticationType::OAuth {
-        return Ok(None);
+    match user.spec.authentication.type_ {
+        AuthenticationType::OAuth => return Ok(None),
+        AuthenticationType::ServiceAccount => {
+            return Box::pin(service_account::renew_authorities(user, cluster, context)).await.map(|()| None);
+        }
+        AuthenticationType::Tls | AuthenticationType::ScramSha256 | AuthenticationType::ScramSha512 => {}
     }
     let Some(live) = own_secret::read(user, context).await? else {
         let Some(name) = user.status.as_ref().and_then(|status| status.secret.as_ref()) else { return Ok(None) };
@@ -418,6 +445,7 @@ async fn update_status(user: &User, outcome: &UserOutcome, context: &Context) ->
         UserOutcome::Retrying { .. } | UserOutcome::Rejected { .. } | UserOutcome::Paused(_, Observation::Failed) => {
             context.backoff.next(KIND, &namespace, &name)
         }
+        UserOutcome::Managed { config_map: Some(_), .. } => SERVICE_ACCOUNT_RESYNC,
         UserOutcome::Managed { .. } | UserOutcome::Paused(..) => RESYNC,
     }))
 }

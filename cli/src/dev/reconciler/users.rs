@@ -48,7 +48,7 @@ pub(super) async fn reconcile(
     let present = context.users.read(name).map_err(unusable)?;
     let (mut credential, mut signed) = (None, None);
     match user.spec.authentication.type_ {
-        AuthenticationType::OAuth => {}
+        AuthenticationType::OAuth | AuthenticationType::ServiceAccount => {}
         AuthenticationType::Tls => signed = Some(sign(user, cluster, present.as_ref(), context)?),
         AuthenticationType::ScramSha256 | AuthenticationType::ScramSha512 => {
             credential = Some(password(user, present.as_ref(), context)?);
@@ -68,6 +68,7 @@ pub(super) async fn reconcile(
             context.users.delete(name).map_err(unusable)?;
             return Ok(UserOutcome::Managed {
                 secret: None,
+                config_map: None,
                 certificate_expires_at: None,
                 obstacles,
                 is_limited: false,
@@ -86,7 +87,13 @@ pub(super) async fn reconcile(
     let secret = secret.context("cannot build the key store").map_err(unusable)?;
     context.users.write(&secret).map_err(unusable)?;
     let certificate_expires_at = signed.map(|signed| signed.expires_at);
-    Ok(UserOutcome::Managed { secret: Some(name.to_owned()), certificate_expires_at, obstacles, is_limited: false })
+    Ok(UserOutcome::Managed {
+        secret: Some(name.to_owned()),
+        config_map: None,
+        certificate_expires_at,
+        obstacles,
+        is_limited: false,
+    })
 }
 
 fn password(user: &User, present: Option<&Secret>, context: &UserContext<'_>) -> Result<Credential, UserOutcome> {

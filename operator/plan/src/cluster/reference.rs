@@ -192,6 +192,8 @@ pub enum NameKind {
     Group,
     TransactionalId,
     User,
+    /// A ServiceAccount of the resource's own namespace, which needs no prefix.
+    ServiceAccount,
 }
 
 impl NameKind {
@@ -201,6 +203,15 @@ impl NameKind {
             Self::Group => &rule.prefixes.groups,
             Self::TransactionalId => &rule.prefixes.transactional_ids,
             Self::User => &rule.prefixes.users,
+            Self::ServiceAccount => &[],
+        }
+    }
+
+    fn is_covered(self, rule: &AccessRule, name: &str) -> bool {
+        match self {
+            // Kubernetes keeps the ServiceAccounts of namespaces apart.
+            Self::ServiceAccount => true,
+            _ => self.prefixes(rule).iter().any(|prefix| name.starts_with(prefix)),
         }
     }
 
@@ -211,6 +222,7 @@ impl NameKind {
             Self::Group => "group",
             Self::TransactionalId => "transactional id",
             Self::User => "user",
+            Self::ServiceAccount => "ServiceAccount",
         }
     }
 }
@@ -243,8 +255,7 @@ pub fn check_access(
     }
     let mut refused = None;
     for rule in admitting {
-        let is_covered = |kind: NameKind, name: &str| kind.prefixes(rule).iter().any(|prefix| name.starts_with(prefix));
-        let Some(found) = names.iter().find(|(kind, name)| !is_covered(*kind, name)) else {
+        let Some(found) = names.iter().find(|(kind, name)| !kind.is_covered(rule, name)) else {
             return Ok(rule.limits.unwrap_or_default());
         };
         refused.get_or_insert((rule, *found));

@@ -25,7 +25,9 @@ use crate::user::client_files::{BOOTSTRAP_SERVERS, CA};
 /// The User for this listener; `None` if the listener has no accounts of the operator.
 pub(super) fn user(connect: &Connect, listener: &ClientListener) -> Option<User> {
     let type_ = match listener.authentication {
-        ListenerAuthentication::None | ListenerAuthentication::Token => return None,
+        ListenerAuthentication::None | ListenerAuthentication::Token | ListenerAuthentication::ServiceAccount => {
+            return None;
+        }
         ListenerAuthentication::Certificate => AuthenticationType::Tls,
         ListenerAuthentication::Scram(ScramMechanism::Sha256) => AuthenticationType::ScramSha256,
         ListenerAuthentication::Scram(_) | ListenerAuthentication::Plain => AuthenticationType::ScramSha512,
@@ -34,10 +36,16 @@ pub(super) fn user(connect: &Connect, listener: &ClientListener) -> Option<User>
     metadata.annotations = Some([(names::LISTENER_ANNOTATION.to_owned(), listener.name.clone())].into());
     let spec = UserSpec {
         cluster_ref: connect.spec.cluster_ref.clone(),
-        authentication: Authentication { type_, password: None, validity_days: None, renewal_days: None },
+        authentication: Authentication {
+            type_,
+            username: None,
+            password: None,
+            validity_days: None,
+            renewal_days: None,
+        },
         // Even if the Cluster has no authorization: the brokers follow that field only when they restart, and a paused
         // Connect does not follow it at all.
-        authorization: Some(Authorization { type_: AuthorizationType::Simple, acls: acls(connect) }),
+        authorization: Some(Authorization { type_: AuthorizationType::Simple, roles: Vec::new(), acls: acls(connect) }),
         quotas: None,
         paused: None,
         template: None,

@@ -1,15 +1,25 @@
 // SPDX-License-Identifier: Apache-2.0
 //! What the operator reads and changes about a user in Kafka: its password, access control lists and quotas. The
-//! principal of a user is `User:` and its name. Must not depend on Kubernetes objects.
+//! principal of a user is `User:` and its name. A team counts as a user whose name is its principal, `Group:` and its group.
+//! Must not depend on Kubernetes objects.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
+use odradek_model::Principal;
 use odradek_security::acl::Acl;
 use odradek_security::quota::{QuotaKey, QuotaValue};
 use odradek_security::sasl::ScramMechanism;
 
 use super::{ClusterKey, KafkaFuture};
+
+/// Begins the name that stands for a team. No user has such a name.
+pub const TEAM_PREFIX: &str = "Group:";
+
+/// The principal in the access control lists of a user or team.
+pub fn principal(name: &str) -> String {
+    if name.starts_with(TEAM_PREFIX) { name.to_owned() } else { Principal::user(name).to_string() }
+}
 
 /// A user as the brokers know it. All is empty for an unknown user.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -1,18 +1,61 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Translates the rules of a User into Kafka's access control lists: one for each operation.
+//! Translates the roles and rules of a User or Team into Kafka's access control lists: one for each operation.
 
 use std::collections::BTreeSet;
 
-use odradek_crds::user::{AclOperation, AclPatternType, AclResourceType, AclRule, AclRuleType};
-use odradek_model::Principal;
+use odradek_crds::user::{
+    AclOperation, AclPatternType, AclResource, AclResourceType, AclRule, AclRuleType, Authorization, Role,
+};
 use odradek_security::acl::{Acl, CLUSTER_NAME, Operation, PatternType, Permission, ResourceType, WILDCARD};
 
-/// The access control lists of a user.
+use crate::cluster::reference::NameKind;
+use crate::kafka::users::principal;
+
+/// The rules of `acls`, followed by one rule for each role and type of resource. A tenant may have prefixes only for topics, so
+/// a role covers consumer groups and transactional ids only where `admits` returns true for their name.
+pub fn rules(authorization: Option<&Authorization>, admits: impl Fn(NameKind, &str) -> bool) -> Vec<AclRule> {
+    use AclOperation::{All, Describe, DescribeConfigs, Read, Write};
+    let Some(authorization) = authorization else { return Vec::new() };
+    let mut rules = authorization.acls.clone();
+    for binding in &authorization.roles {
+        let [topics, groups, transactions]: [&[AclOperation]; 3] = match binding.role {
+            Role::Viewer => [&[Describe, DescribeConfigs], &[Describe, DescribeConfigs], &[]],
+            Role::Reader => [&[Describe, DescribeConfigs, Read], &[Describe, DescribeConfigs], &[]],
+            Role::Writer => [&[Describe, DescribeConfigs, Read, Write], &[Describe, DescribeConfigs], &[Write]],
+            Role::Owner => [&[All], &[All], &[All]],
+        };
+        let name = binding.prefix.as_deref().or(binding.name.as_deref()).unwrap_or_default();
+        let pattern_type = binding.prefix.is_some().then_some(AclPatternType::Prefix);
+        for (type_, operations, is_admitted) in [
+            (AclResourceType::Topic, topics, true),
+            (AclResourceType::Group, groups, admits(NameKind::Group, name)),
+            (AclResourceType::TransactionalId, transactions, admits(NameKind::TransactionalId, name)),
+        ] {
+            if is_admitted && !operations.is_empty() {
+                let resource = AclResource { type_, name: Some(name.to_owned()), pattern_type };
+                rules.push(AclRule { type_: None, resource, operations: operations.to_vec(), host: None });
+            }
+        }
+    }
+    rules
+}
+
+/// What the name in an ACL stands for; `None` for the cluster and for other resources that no tenant may name.
+pub(crate) fn name_kind(acl: &Acl) -> Option<NameKind> {
+    match acl.resource {
+        ResourceType::Topic => Some(NameKind::Topic),
+        ResourceType::Group => Some(NameKind::Group),
+        ResourceType::TransactionalId => Some(NameKind::TransactionalId),
+        _ => None,
+    }
+}
+
+/// The access control lists of the principal with this name.
 ///
 /// # Errors
 /// Returns one message for each rule that yields an invalid ACL, for example with an empty name or a malformed host.
 pub fn acls(username: &str, rules: &[AclRule]) -> Result<BTreeSet<Acl>, Vec<String>> {
-    let principal = Principal::user(username).to_string();
+    let principal = principal(username);
     let mut acls = BTreeSet::new();
     let mut errors = Vec::new();
     for (index, rule) in rules.iter().enumerate() {

@@ -15,19 +15,24 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use base64::Engine as _;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use k8s_openapi::ByteString;
 use k8s_openapi::api::core::v1::Secret;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ManagedFieldsEntry, ObjectMeta};
 use kube_core::{Resource, ResourceExt};
 use odradek_crds::storage::StorageType;
 use odradek_crds::{Cluster, User, names};
+use odradek_security::service_account;
+pub use odradek_security::service_account::user_name as service_account_name;
 use serde_json::json;
 
+use super::holder::{Holder, without_certificate_prefix};
 use super::revocations::Revocations;
 use super::status;
 use super::validate::{self, cluster_key};
 use crate::OPERATOR;
-use crate::cluster::reference::{self, ClusterState, LIMIT_EXCEEDED, NameKind};
+use crate::cluster::reference::{self, ClusterState, LIMIT_EXCEEDED};
 use crate::failure::ValidationError;
 use crate::kafka::ClusterKey;
 use crate::managed::signature::SigningKey;
@@ -45,6 +50,9 @@ const SIGNING_KEY: &str = "SigningKey";
 
 /// The entry of the Secret with the [`Revocations`], as JSON.
 const REVOCATIONS: &str = "Revocations";
+
+/// Begins the keys of names that a key cannot contain, such as the names of ServiceAccounts and of people.
+const ENCODED_PREFIX: &str = "Base64.";
 
 /// Whether the users may outlive the Cluster, on its volumes or in its backup. Otherwise the Cluster owns the Secret.
 pub fn outlives(cluster: &Cluster) -> bool {
@@ -91,16 +99,31 @@ pub fn check_type(live: &Secret) -> Result<(), OwnershipError> {
     Err(OwnershipError::NameTaken { kind: "Secret".into(), name: live.name_any(), reason })
 }
 
-/// The key for a user. It must not have the `=` of a certificate's subject, and names of Users have no `_`.
+/// The key for a user. A key may have only letters, digits, `-`, `.` and `_`. So `_` stands for the `=` of a certificate's subject,
+/// and a name with other characters is encoded. The longest encoded name, of 150 bytes, has 208 characters; a key may have 253.
 fn key(username: &str) -> String {
-    username.replace('=', "_")
+    let is_plain = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || b"-.".contains(&byte);
+    let name = without_certificate_prefix(username);
+    if name.bytes().all(is_plain) && name.starts_with(|first: char| first.is_ascii_alphanumeric()) {
+        username.replace('=', "_")
+    } else {
+        format!("{ENCODED_PREFIX}{}", URL_SAFE_NO_PAD.encode(username))
+    }
+}
+
+/// The reverse of [`key`]; `None` for a damaged one.
+fn username(key: &str) -> Option<String> {
+    match key.strip_prefix(ENCODED_PREFIX) {
+        Some(encoded) => String::from_utf8(URL_SAFE_NO_PAD.decode(encoded).ok()?).ok(),
+        None => Some(key.replace('_', "=")),
+    }
 }
 
 /// The listed users with their namespaces.
 pub fn listed(secret: &Secret) -> BTreeMap<String, String> {
     let entries = secret.data.iter().flatten().filter(|(key, _)| ![SIGNING_KEY, REVOCATIONS].contains(&key.as_str()));
     let namespace = |value: &ByteString| String::from_utf8_lossy(&value.0).into_owned();
-    entries.map(|(key, value)| (key.replace('_', "="), namespace(value))).collect()
+    entries.filter_map(|(key, value)| Some((username(key)?, namespace(value)))).collect()
 }
 
 /// The revocations that are stored beside the list; none if their entry was damaged by an edit.
@@ -114,30 +137,33 @@ pub fn signing_key(secret: &Secret) -> Option<SigningKey> {
     secret.data.as_ref()?.get(SIGNING_KEY)?.0.as_slice().try_into().ok()
 }
 
-/// The name of the User resources for a user.
+/// The name of the User resource for a user, unless that User has the field `username`.
 pub fn resource_name(username: &str) -> &str {
-    username.strip_prefix("CN=").unwrap_or(username)
+    let of_account = username.strip_prefix(service_account::PREFIX).and_then(|rest| Some(rest.split_once(':')?.1));
+    of_account.unwrap_or_else(|| without_certificate_prefix(username))
 }
 
-/// The names that a User resource can have in Kafka, with a certificate and without one.
-pub fn usernames(resource_name: &str) -> [String; 2] {
-    [format!("CN={resource_name}"), resource_name.to_owned()]
+/// The names that a User with this [base name](validate::base_name) can have in Kafka, with a certificate and without one.
+pub fn usernames(base_name: &str) -> [String; 2] {
+    [format!("CN={base_name}"), base_name.to_owned()]
 }
 
 /// Whether the Cluster admits a user of this namespace. Nothing is revoked in a Cluster that is deleted.
 pub fn is_admitted(username: &str, namespace: &str, cluster: &ClusterKey, state: &ClusterState) -> bool {
     let ClusterState::Exists(state) = state else { return true };
-    reference::check_access(state, cluster, namespace, &[(NameKind::User, resource_name(username))]).is_ok()
+    Holder { name: username, namespace, cluster }.check_access(state, &[]).is_ok()
 }
 
 /// A minimal User for an entry of the list, for decisions that must not depend on what the tenant has written.
 pub fn stand_in(username: &str, namespace: &str, cluster: &ClusterKey) -> User {
+    let authentication = if username.starts_with(&service_account::user_name(namespace, "")) {
+        json!({"type": "service-account"})
+    } else {
+        json!({"type": "oauth", "username": username})
+    };
     let user = json!({
         "metadata": {"name": resource_name(username), "namespace": namespace},
-        "spec": {
-            "clusterRef": {"name": cluster.name, "namespace": cluster.namespace},
-            "authentication": {"type": if username == resource_name(username) { "oauth" } else { "tls" }},
-        },
+        "spec": {"clusterRef": {"name": cluster.name, "namespace": cluster.namespace}, "authentication": authentication},
         "status": {"username": username},
     });
     serde_json::from_value(user).expect("these are the required fields of a User")
@@ -150,7 +176,7 @@ pub fn stand_in(username: &str, namespace: &str, cluster: &ClusterKey) -> User {
 /// trusted if the User could take it anyway: the Cluster admits it, and the list confirms no other User.
 pub fn verify_names(users: &mut [User], namespace_of: impl Fn(&str) -> Option<String>, state: &ClusterState) {
     fn own_name(user: &User) -> Option<&str> {
-        validate::managed_name(user).filter(|name| resource_name(name) == user.name_any())
+        validate::managed_name(user).filter(|name| without_certificate_prefix(name) == validate::base_name(user))
     }
     let is_listed = |user: &User| own_name(user).and_then(&namespace_of).is_some_and(|of| user.namespace() == Some(of));
     let is_taken = users.iter().any(is_listed);
@@ -183,14 +209,15 @@ pub fn check_room<'a>(
     }
     let (mut own_names, mut own_bytes, mut bytes) = (BTreeSet::new(), 0, 0);
     for (username, namespace) in entries {
-        bytes += username.len() + namespace.len();
+        let size = self::key(username).len() + namespace.len();
+        bytes += size;
         if *namespace == own_namespace {
-            own_bytes += username.len() + namespace.len();
-            own_names.insert(resource_name(username));
+            own_bytes += size;
+            own_names.insert(without_certificate_prefix(username));
         }
     }
     // A change of the type of authentication replaces an entry.
-    if own_names.contains(user.name_any().as_str()) {
+    if own_names.contains(validate::base_name(user).as_str()) {
         return Ok(());
     }
     let message = match validate::check_access(user, cluster)?.users {

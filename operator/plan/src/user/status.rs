@@ -25,6 +25,8 @@ pub enum UserOutcome {
     Managed {
         /// Name of the Secret; `None` if the user has neither a password nor a certificate.
         secret: Option<String>,
+        /// Name of the ConfigMap of a ServiceAccount.
+        config_map: Option<String>,
         /// End of the user's certificate.
         certificate_expires_at: Option<Timestamp>,
         /// What keeps the user from working as the spec says.
@@ -144,8 +146,13 @@ pub fn status(user: &User, outcome: &UserOutcome, now: &Time) -> UserStatus {
         }
         _ => (previous.username, previous.secret, previous.certificate_expires_at),
     };
+    let config_map = match outcome {
+        UserOutcome::Managed { config_map, .. } => config_map.clone(),
+        _ => previous.config_map,
+    };
     UserStatus {
         observed_generation: generation,
+        config_map,
         username,
         secret,
         certificate_expires_at,
@@ -159,7 +166,13 @@ mod tests {
 
     fn managed(secret: Option<&str>) -> UserOutcome {
         let secret = secret.map(str::to_owned);
-        UserOutcome::Managed { secret, certificate_expires_at: None, obstacles: Vec::new(), is_limited: false }
+        UserOutcome::Managed {
+            secret,
+            config_map: None,
+            certificate_expires_at: None,
+            obstacles: Vec::new(),
+            is_limited: false,
+        }
     }
 
     fn user(status: Option<UserStatus>) -> User {
@@ -202,7 +215,13 @@ mod tests {
     #[test]
     fn an_obstacle_is_reported_although_the_brokers_have_the_user() {
         let obstacles = vec![ValidationError { reason: "NoListener", message: "add one".into() }];
-        let outcome = UserOutcome::Managed { secret: None, certificate_expires_at: None, obstacles, is_limited: false };
+        let outcome = UserOutcome::Managed {
+            secret: None,
+            config_map: None,
+            certificate_expires_at: None,
+            obstacles,
+            is_limited: false,
+        };
         let status = status(&user(None), &outcome, &Time(Timestamp::UNIX_EPOCH));
         assert_eq!(ready(&status), "False/NoListener");
         assert_eq!(status.username.as_deref(), Some("shop"));

@@ -7,16 +7,21 @@ use std::sync::Arc;
 use kube_core::ResourceExt;
 use odradek_crds::User;
 use odradek_crds::access::AccessLimits;
-use odradek_crds::user::{AclResourceType, AuthenticationType, Quotas};
-use odradek_security::acl::{Acl, Permission, ResourceType};
+use odradek_crds::user::{AuthenticationType, Quotas};
+use odradek_model::Principal;
+use odradek_security::acl::{Acl, Permission, WILDCARD};
 use odradek_security::quota::{QuotaKey, QuotaValue};
 use odradek_security::sasl::ScramMechanism;
+use odradek_security::service_account;
 
+pub use super::holder::INVALID_ACL_NEXT_STEP;
+use super::holder::{Holder, without_certificate_prefix};
+use super::limits;
 use super::status::{self, USER_CONFLICT, WAITING_FOR_AUTHORIZATION};
-use super::{acls, limits};
-use crate::cluster::reference::{self, Claim, ClusterState, LIMIT_EXCEEDED, NameKind, ReferencedCluster};
+use crate::cluster::reference::{self, Claim, ClusterState, LIMIT_EXCEEDED, ReferencedCluster};
 use crate::failure::ValidationError;
 use crate::kafka::ClusterKey;
+use crate::kafka::users::TEAM_PREFIX;
 
 /// A valid User.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -40,14 +45,9 @@ pub struct DesiredUser {
     pub quotas: BTreeMap<QuotaKey, QuotaValue>,
 }
 
-/// Ends the message about invalid rules.
-pub const INVALID_ACL_NEXT_STEP: &str = "; correct or remove each rule that is named here";
-
-/// Maximum size of all ACLs of a tenant's User, which is enough for 128 rules with two operations and names of usual length. The
-/// brokers' metadata is shared by all tenants, and the largest User that the schema allows would take more than 1 MiB of it.
-const MAX_TENANT_ACL_BYTES: usize = 32 << 10;
-/// What an ACL counts besides its names.
-const ACL_OVERHEAD_BYTES: usize = 64;
+/// The longest name that is not the name of its resource. It is the name of a ServiceAccount with the longest namespace, and its
+/// key in the list of known users is still valid.
+pub const MAX_NAME_BYTES: usize = 150;
 
 /// Validates all fields, so that the user sees all errors at once. `siblings` are the other Users with this name in
 /// this Cluster.
@@ -62,17 +62,14 @@ pub fn validate(
 ) -> Result<ValidatedUser, Vec<ValidationError>> {
     let mut errors = Vec::new();
     errors.extend(check_name(user, siblings, cluster).err());
-    let rules = user.spec.authorization.as_ref().map(|given| given.acls.as_slice()).unwrap_or_default();
-    let mut acls = acls::acls(&user.username(), rules).unwrap_or_else(|faults| {
-        errors.push(ValidationError { reason: "InvalidAcl", message: faults.join("; ") + INVALID_ACL_NEXT_STEP });
-        BTreeSet::new()
-    });
+    let (username, key, namespace) = (user.username(), cluster_key(user), user.namespace().unwrap_or_default());
+    let holder = Holder { name: &username, namespace: &namespace, cluster: &key };
+    let mut acls = holder.acls(user.spec.authorization.as_ref(), cluster, &mut errors);
     let mut quotas = user.spec.quotas.as_ref().map(quotas).unwrap_or_default();
     if let ClusterState::Exists(cluster) = cluster {
-        errors.extend(check_acl_access(user, cluster).err());
         let denials = limits::denials(user, &acls, cluster);
         acls.extend(denials);
-        errors.extend(check_acl_size(user, &acls).err());
+        errors.extend(holder.check_size(&acls).err());
         for (key, highest) in highest_quotas(user, cluster) {
             let own = quotas.get(&key).copied().filter(|own| own.get() <= highest.get());
             quotas.insert(key, own.unwrap_or(highest));
@@ -95,6 +92,27 @@ pub fn validate(
 /// User manages the name.
 pub fn check_name(user: &User, siblings: &[Arc<User>], cluster: &ClusterState) -> Result<(), ValidationError> {
     let (key, name) = (cluster_key(user), user.username());
+    // The schema rejects these names too. Nothing else keeps a tenant from the ServiceAccounts of others, or from a team.
+    let is_reserved = |name: &str| {
+        let name = without_certificate_prefix(name);
+        service_account::is_reserved(name)
+            || name.starts_with(TEAM_PREFIX)
+            || [WILDCARD, Principal::ANONYMOUS_NAME].contains(&name)
+    };
+    let problem = match user.spec.authentication.username.as_deref() {
+        Some(given) if is_reserved(given) => Some("stands for other clients"),
+        Some(given)
+            if given.len() > MAX_NAME_BYTES
+                && user.metadata.name.as_deref() != Some(without_certificate_prefix(given)) =>
+        {
+            Some("is too long")
+        }
+        _ => None,
+    };
+    if let Some(problem) = problem {
+        let message = format!("spec.authentication.username: {name} {problem}; choose another name");
+        return Err(ValidationError { reason: "InvalidName", message });
+    }
     if let ClusterState::Exists(cluster) = cluster {
         check_access(user, cluster)?;
         if cluster.super_users.iter().any(|other| other.strip_prefix("User:").unwrap_or(other) == name) {
@@ -170,18 +188,13 @@ pub fn is_excluded(user: &User, errors: &[ValidationError], cluster: &Referenced
 /// The permissions that the Cluster does not admit for a User of another namespace. Denials stay, since they may restrict a
 /// permission that is still admitted.
 pub fn refused_acls(user: &User, present: &BTreeSet<Acl>, cluster: &ReferencedCluster) -> Vec<Acl> {
-    let (key, namespace, name) = (cluster_key(user), user.namespace().unwrap_or_default(), user.name_any());
-    let is_refused = |acl: &&Acl| {
-        let kind = match acl.resource {
-            ResourceType::Topic => NameKind::Topic,
-            ResourceType::Group => NameKind::Group,
-            ResourceType::TransactionalId => NameKind::TransactionalId,
-            _ => return namespace != key.namespace,
-        };
-        let names = [(NameKind::User, name.as_str()), (kind, acl.name.as_str())];
-        reference::check_access(cluster, &key, &namespace, &names).is_err()
-    };
-    present.iter().filter(|acl| acl.permission == Permission::Allow).filter(is_refused).cloned().collect()
+    let (name, namespace) = (user.username(), user.namespace().unwrap_or_default());
+    let holder = Holder { name: &name, namespace: &namespace, cluster: &cluster_key(user) };
+    present
+        .iter()
+        .filter(|acl| acl.permission == Permission::Allow && !holder.may_have(acl, cluster))
+        .cloned()
+        .collect()
 }
 
 /// The Cluster of a User.
@@ -199,60 +212,21 @@ pub fn managed_name(user: &User) -> Option<&str> {
     user.status.as_ref()?.username.as_deref()
 }
 
+/// The name in Kafka without the `CN=` of a certificate. For most Users, that is the name of the resource.
+pub fn base_name(user: &User) -> String {
+    without_certificate_prefix(&user.username()).to_owned()
+}
+
 /// Whether two Users have the same name in the same Cluster. Their kinds of authentication do not matter: otherwise a
 /// User could reserve a name with one kind, and take over the access of its owner by a change to the other.
 pub fn is_same_user(one: &User, other: &User) -> bool {
-    one.metadata.name == other.metadata.name && cluster_key(one) == cluster_key(other)
+    base_name(one) == base_name(other) && cluster_key(one) == cluster_key(other)
 }
 
 /// Checks the namespace and the name, and returns the limits of the namespace.
 pub(super) fn check_access(user: &User, cluster: &ReferencedCluster) -> Result<AccessLimits, ValidationError> {
-    let namespace = user.namespace().unwrap_or_default();
-    reference::check_access(cluster, &cluster_key(user), &namespace, &[(NameKind::User, &user.name_any())])
-}
-
-/// Checks the resources of all rules together with the name, since one entry of `spec.access` has to admit all of them.
-fn check_acl_access(user: &User, cluster: &ReferencedCluster) -> Result<(), ValidationError> {
-    let (key, namespace) = (cluster_key(user), user.namespace().unwrap_or_default());
-    // The name has its own error.
-    if namespace == key.namespace || check_access(user, cluster).is_err() {
-        return Ok(());
-    }
-    let name = user.name_any();
-    let mut used = vec![(NameKind::User, name.as_str())];
-    for rule in user.spec.authorization.iter().flat_map(|given| &given.acls) {
-        let kind = match rule.resource.type_ {
-            AclResourceType::Topic => NameKind::Topic,
-            AclResourceType::Group => NameKind::Group,
-            AclResourceType::TransactionalId => NameKind::TransactionalId,
-            AclResourceType::Cluster => {
-                return Err(ValidationError {
-                    reason: "ClusterAclNotAllowed",
-                    message: format!(
-                        "spec.authorization.acls: a User in namespace {namespace} cannot have permissions for the \
-                         whole cluster; create it in namespace {}",
-                        key.namespace
-                    ),
-                });
-            }
-        };
-        used.push((kind, rule.resource.name.as_deref().unwrap_or_default()));
-    }
-    reference::check_access(cluster, &key, &namespace, &used).map(drop)
-}
-
-fn check_acl_size(user: &User, acls: &BTreeSet<Acl>) -> Result<(), ValidationError> {
-    let size = |acl: &Acl| ACL_OVERHEAD_BYTES + acl.name.len() + acl.principal.len() + acl.host.len();
-    let bytes: usize = acls.iter().map(size).sum();
-    if bytes <= MAX_TENANT_ACL_BYTES || user.namespace() == Some(cluster_key(user).namespace) {
-        return Ok(());
-    }
-    let message = format!(
-        "spec.authorization.acls: the rules result in {} ACLs with {bytes} bytes, and a User in another namespace than its Cluster \
-         may have at most {MAX_TENANT_ACL_BYTES} bytes; replace rules for single names by a rule with patternType: prefix",
-        acls.len()
-    );
-    Err(ValidationError { reason: "InvalidAcl", message })
+    let (name, namespace) = (user.username(), user.namespace().unwrap_or_default());
+    Holder { name: &name, namespace: &namespace, cluster: &cluster_key(user) }.check_access(cluster, &[])
 }
 
 /// The mechanism of the password; `None` if the user has none.
@@ -260,7 +234,7 @@ pub fn mechanism(user: &User) -> Option<ScramMechanism> {
     match user.spec.authentication.type_ {
         AuthenticationType::ScramSha256 => Some(ScramMechanism::Sha256),
         AuthenticationType::ScramSha512 => Some(ScramMechanism::Sha512),
-        AuthenticationType::Tls | AuthenticationType::OAuth => None,
+        AuthenticationType::Tls | AuthenticationType::OAuth | AuthenticationType::ServiceAccount => None,
     }
 }
 

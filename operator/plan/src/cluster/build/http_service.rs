@@ -168,10 +168,16 @@ fn metadata(valid: &ValidatedCluster, kind: ServiceKind, additions: Option<&Temp
 fn user(valid: &ValidatedCluster, account: &Account, mut metadata: ObjectMeta) -> User {
     let Account { listener, type_, acls } = account.clone();
     metadata.annotations.get_or_insert_default().insert(names::LISTENER_ANNOTATION.into(), listener);
-    let authorization = Authorization { type_: AuthorizationType::Simple, acls };
+    let authorization = Authorization { type_: AuthorizationType::Simple, roles: Vec::new(), acls };
     let spec = UserSpec {
         cluster_ref: ClusterRef { name: valid.name.clone(), namespace: None },
-        authentication: Authentication { type_, password: None, validity_days: None, renewal_days: None },
+        authentication: Authentication {
+            type_,
+            username: None,
+            password: None,
+            validity_days: None,
+            renewal_days: None,
+        },
         // Even without `spec.authorization`: after its removal, brokers check ACLs until they have restarted.
         authorization: Some(authorization),
         quotas: None,

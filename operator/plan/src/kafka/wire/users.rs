@@ -3,7 +3,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use odradek_model::Principal;
 use odradek_security::acl::{Acl, Operation, PatternType, Permission, ResourceType};
 use odradek_security::quota::{EntityType, QuotaKey, QuotaValue};
 use odradek_security::sasl::{MIN_ITERATIONS, ScramMechanism};
@@ -14,7 +13,7 @@ use odradek_wire::messages::{
 use odradek_wire::{ErrorCode, Text, requests};
 
 use super::{WireKafka, check_error, only};
-use crate::kafka::users::{KafkaUsers, ScramPassword, UserChanges, UserView};
+use crate::kafka::users::{KafkaUsers, ScramPassword, UserChanges, UserView, principal};
 use crate::kafka::{ClusterKey, KafkaError, KafkaFuture};
 
 /// Maximum number of access control lists in a request. Brokers accept 10,000, with 8 MiB of text.
@@ -162,7 +161,7 @@ impl KafkaUsers for WireKafka {
         Box::pin(async move {
             Ok(UserView {
                 mechanisms: self.mechanisms(cluster, name).await?,
-                acls: self.acls(cluster, &Principal::user(name).to_string()).await?,
+                acls: self.acls(cluster, &principal(name)).await?,
                 quotas: self.quotas(cluster, name).await?,
             })
         })

@@ -4,6 +4,7 @@
 use odradek_crds::UserStatus;
 
 use super::*;
+use crate::user::acls;
 use crate::user::known_users::is_needed;
 
 /// A User of Cluster `events` in namespace `kafka`. `rest` are further fields of its spec.
