@@ -9,7 +9,7 @@ use kube_derive::KubeSchema;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-/// Allows Topics, Groups and Users from other namespaces. All the Kafka names that a resource uses must match the
+/// Allows Topics, Groups, Users and Teams from other namespaces. All the Kafka names that a resource uses must match the
 /// prefixes of a single entry.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
@@ -18,6 +18,11 @@ pub struct AccessRule {
     pub namespaces: AccessNamespaces,
     /// The prefixes that names in Kafka must begin with.
     pub prefixes: AccessPrefixes,
+    /// The groups of the OAuth provider for which these namespaces may have Teams. Such a Team replaces all permissions of its
+    /// group, unless the Cluster's namespace has a Team for that group.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(max = 16), inner(length(min = 1, max = 128)), extend("x-kubernetes-list-type" = "set"))]
+    pub teams: Vec<String>,
     /// Limits that apply to each namespace separately.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub limits: Option<AccessLimits>,

@@ -5,7 +5,7 @@ use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::CustomRe
 use kube_core::CustomResourceExt;
 use serde_json::{Value, json};
 
-use crate::{Cluster, Connect, Connector, Group, Kind, Topic, User};
+use crate::{Cluster, Connect, Connector, Group, Kind, Team, Topic, User};
 
 /// All definitions, in the order of their installation.
 ///
@@ -20,6 +20,7 @@ pub fn definitions() -> Vec<CustomResourceDefinition> {
                 Kind::Topic => Topic::crd(),
                 Kind::Group => Group::crd(),
                 Kind::User => User::crd(),
+                Kind::Team => Team::crd(),
                 Kind::Connect => Connect::crd(),
                 Kind::Connector => Connector::crd(),
             };

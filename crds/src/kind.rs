@@ -16,6 +16,8 @@ pub enum Kind {
     Group,
     /// A user of a Cluster.
     User,
+    /// The permissions of a group of an OAuth provider in a Cluster.
+    Team,
     /// Kafka Connect workers for a Cluster.
     Connect,
     /// A connector of a Connect.
@@ -24,7 +26,8 @@ pub enum Kind {
 
 impl Kind {
     /// All kinds, in the order of their installation.
-    pub const ALL: [Self; 6] = [Self::Cluster, Self::Topic, Self::Group, Self::User, Self::Connect, Self::Connector];
+    pub const ALL: [Self; 7] =
+        [Self::Cluster, Self::Topic, Self::Group, Self::User, Self::Team, Self::Connect, Self::Connector];
 
     /// The kind with this value in the field `kind`. The caller has to check the API group.
     pub fn from_name(name: &str) -> Option<Self> {
@@ -38,6 +41,7 @@ impl Kind {
             Self::Topic => "Topic",
             Self::Group => "Group",
             Self::User => "User",
+            Self::Team => "Team",
             Self::Connect => "Connect",
             Self::Connector => "Connector",
         }
@@ -50,6 +54,7 @@ impl Kind {
             Self::Topic => "topics.odradek.dev",
             Self::Group => "groups.odradek.dev",
             Self::User => "users.odradek.dev",
+            Self::Team => "teams.odradek.dev",
             Self::Connect => "connects.odradek.dev",
             Self::Connector => "connectors.odradek.dev",
         }
@@ -67,6 +72,7 @@ impl Kind {
             Self::Topic => "odt",
             Self::Group => "odg",
             Self::User => "odu",
+            Self::Team => "odtm",
             Self::Connect => "odcn",
             Self::Connector => "odctr",
         }

@@ -39,6 +39,7 @@ pub mod rest_proxy;
 mod schema;
 pub mod security;
 pub mod storage;
+pub mod team;
 pub mod template;
 pub mod topic;
 mod truncation;
@@ -50,6 +51,7 @@ pub use connector::{Connector, ConnectorSpec, ConnectorStatus};
 pub use definitions::definitions;
 pub use group::{Group, GroupSpec, GroupStatus};
 pub use kind::Kind;
+pub use team::{Team, TeamSpec, TeamStatus};
 pub use topic::{Topic, TopicSpec, TopicStatus};
 pub use user::{User, UserSpec, UserStatus};
 

@@ -17,7 +17,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use k8s_openapi::jiff::Timestamp;
 use kube::Client;
 use kube::runtime::events::{Event, EventType, Recorder, Reporter};
-use odradek_crds::{Cluster, Connect, Connector, Group, Topic, User};
+use odradek_crds::{Cluster, Connect, Connector, Group, Team, Topic, User};
 use odradek_plan::OPERATOR;
 use odradek_plan::cluster::operator_settings::OperatorSettings;
 use odradek_plan::kafka::Kafka;
@@ -67,6 +67,8 @@ pub struct Context {
     pub groups: Cache<Group>,
     /// The Users of all watched namespaces.
     pub users: Cache<User>,
+    /// The Teams of all watched namespaces.
+    pub teams: Cache<Team>,
     /// The Connects of all watched namespaces.
     pub connects: Cache<Connect>,
     /// The Connectors of all watched namespaces.
@@ -116,6 +118,7 @@ impl Context {
             topics: Cache::default(),
             groups: Cache::default(),
             users: Cache::default(),
+            teams: Cache::default(),
             connects: Cache::default(),
             connectors: Cache::default(),
             connect_workers: ConnectWorkers::default(),
@@ -136,6 +139,7 @@ impl Context {
             topics: self.topics.clone(),
             groups: self.groups.clone(),
             users: self.users.clone(),
+            teams: self.teams.clone(),
             connects: self.connects.clone(),
             connectors: self.connectors.clone(),
         });

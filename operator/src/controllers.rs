@@ -47,7 +47,7 @@ use crate::managed::{self, Reconcile};
 use crate::metrics::Metrics;
 use crate::reconcile_error::ReconcileError;
 use crate::triggers::{self, ChangeTracker, NamespacedName};
-use crate::{cluster, connect, connector, unreadable, user};
+use crate::{cluster, connect, connector, team, unreadable, user};
 
 /// Maximum number of concurrent reconciliations of Clusters. Each makes about 20 calls and mostly waits. One namespace gets
 /// at most half of them.
@@ -126,6 +126,7 @@ pub async fn run(scope: Scope, context: Arc<Context>) {
             Kind::Topic => controllers.spawn(run_managed(scope, own, dependents::of_topics(Arc::clone(&context)))),
             Kind::Group => controllers.spawn(run_managed(scope, own, dependents::of_groups(Arc::clone(&context)))),
             Kind::User => controllers.spawn(run_users(scope, own)),
+            Kind::Team => controllers.spawn(run_teams(scope, own)),
             Kind::Connect => controllers.spawn(run_connects(scope, own)),
             Kind::Connector => controllers.spawn(run_connectors(scope, own)),
         };
@@ -195,6 +196,25 @@ async fn run_users(scope: Scope, context: Arc<Context>) {
         })
     });
     tokio::join!(reconciliations, revocations);
+}
+
+async fn run_teams(scope: Scope, context: Arc<Context>) {
+    let (store, queue) =
+        watch(team::KIND, &scope, &context, &context.teams, dependents::of_teams(Arc::clone(&context)));
+    let is_routine =
+        |of: &_| !context.teams.take_changed(&NamespacedName::of(of)) && odradek_plan::team::is_reconciled(of);
+    work(team::KIND, CONCURRENCY, &context, store, queue, is_routine, move |resource, context| {
+        let scope = scope.clone();
+        Box::pin(async move {
+            let Some(cluster) = referenced_cluster(&odradek_plan::team::cluster_key(&resource), &scope, &context).await
+            else {
+                return Ok(Action::requeue(ERROR_RETRY));
+            };
+            context.teams.wait_until_ready().await;
+            Box::pin(team::reconcile(&resource, &cluster, &context)).await
+        })
+    })
+    .await;
 }
 
 async fn run_connects(scope: Scope, context: Arc<Context>) {

@@ -32,6 +32,7 @@ mod random;
 pub mod reconcile_error;
 pub mod resource_writes;
 pub mod run;
+mod team;
 mod topic;
 pub mod triggers;
 pub mod unreadable;

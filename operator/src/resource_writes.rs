@@ -19,7 +19,7 @@ use crate::calls::{CallError, with_timeout};
 use crate::context::Context;
 
 /// The fields of a spec that select a Cluster and an object in it.
-const TARGET_FIELDS: [&str; 3] = ["clusterRef", "topicName", "groupName"];
+const TARGET_FIELDS: [&str; 4] = ["clusterRef", "topicName", "groupName", "group"];
 
 /// How often a status is written while others change the resource. After that, the next reconciliation tries again.
 const STATUS_ATTEMPTS: u32 = 4;

@@ -74,6 +74,9 @@ fn by_operator(kind: Kind, resource: Value) -> serde_json::Result<Vec<Validation
             let user: User = serde_json::from_value(resource)?;
             user::validate::validate(&user, &[], &state).err().unwrap_or_default()
         }
+        Kind::Team => {
+            odradek_plan::team::validate(&serde_json::from_value(resource)?, &state).err().unwrap_or_default()
+        }
         Kind::Connect => odradek_plan::connect::validate::check_fields(&serde_json::from_value(resource)?),
         // Only the workers can validate its settings.
         Kind::Connector => Vec::new(),

@@ -158,8 +158,13 @@ fn add_owners(owners: &mut Owners, cluster: &str, items: Vec<Item>) {
         let (owned, kafka_name) = match Kind::from_name(&kind) {
             Some(Kind::Topic) => (&mut owners.topics, spec["topicName"].as_str().unwrap_or(&name).to_owned()),
             Some(Kind::User) if spec["authentication"]["type"] == "tls" => (&mut owners.users, format!("CN={name}")),
-            Some(Kind::User) => (&mut owners.users, name.clone()),
-            Some(Kind::Cluster | Kind::Group | Kind::Connect | Kind::Connector) | None => continue,
+            Some(Kind::User) if spec["authentication"]["type"] == "service-account" => {
+                (&mut owners.users, odradek_security::service_account::user_name(&namespace, &name))
+            }
+            Some(Kind::User) => {
+                (&mut owners.users, spec["authentication"]["username"].as_str().unwrap_or(&name).to_owned())
+            }
+            Some(Kind::Cluster | Kind::Group | Kind::Team | Kind::Connect | Kind::Connector) | None => continue,
         };
         owned.insert(kafka_name, Arc::new(Owner { kind, name, namespace: Some(namespace), spec }));
     }

@@ -95,7 +95,7 @@ fn headline(page: &mut Page, summary: &Summary) {
             title.extend(summary.state.iter().map(|state| format!(", {state}")));
             title.extend(summary.tasks_running.iter().map(|tasks| format!(", {tasks} tasks running")));
         }
-        Kind::Topic | Kind::Group | Kind::User => {}
+        Kind::Topic | Kind::Group | Kind::User | Kind::Team => {}
     }
     page.wrapped(BOLD, 0, &title);
 

@@ -6,8 +6,8 @@
 //! `odradek dev --file` and `odradek convert` use the same code without Kubernetes. The crate must not depend on a
 //! Kubernetes client, which takes minutes to compile. Only [`kafka`], the client that talks to the brokers, does I/O.
 //!
-//! There is a module for each kind of resource: `Cluster`, `Topic`, `Group`, `User`, `Connect` and `Connector`. Start
-//! reading at `topic` for a small example, and then read `cluster`.
+//! There is a module for each kind of resource: `Cluster`, `Topic`, `Group`, `User`, `Team`, `Connect` and `Connector`.
+//! Start reading at `topic` for a small example, and then read `cluster`.
 
 pub mod audit;
 pub mod balancing;
@@ -29,6 +29,7 @@ pub mod planted;
 pub mod quantity;
 pub mod request_history;
 pub mod summary;
+pub mod team;
 pub mod topic;
 pub mod user;
 

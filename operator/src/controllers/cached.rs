@@ -15,7 +15,7 @@ use kube::api::ObjectMeta;
 use kube::core::DeserializeGuard;
 use kube::core::error_boundary::InvalidObject;
 use kube::runtime::watcher::Event;
-use odradek_crds::{Cluster, Connect, Connector, Group, Topic, User, names};
+use odradek_crds::{Cluster, Connect, Connector, Group, Team, Topic, User, names};
 use odradek_model::{DEAD_LETTER_TOPIC, TopicName};
 use odradek_plan::managed::settings::is_shortened;
 use parking_lot::Mutex;
@@ -77,6 +77,14 @@ impl Cached for Group {
 impl Cached for User {
     fn reduce(&mut self) -> bool {
         (self.spec.authorization, self.spec.template) = (None, None);
+        reduce(&mut self.metadata, self.status.as_mut().map(|status| &mut status.conditions));
+        true
+    }
+}
+
+impl Cached for Team {
+    fn reduce(&mut self) -> bool {
+        (self.spec.authorization.roles, self.spec.authorization.acls) = (Vec::new(), Vec::new());
         reduce(&mut self.metadata, self.status.as_mut().map(|status| &mut status.conditions));
         true
     }

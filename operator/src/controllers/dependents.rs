@@ -10,7 +10,7 @@ use kube::core::{DeserializeGuard, PartialObjectMeta};
 use kube::runtime::watcher::Event;
 use kube::{Resource, ResourceExt};
 use odradek_crds::user::AuthenticationType;
-use odradek_crds::{Cluster, Connect, Group, Topic, User, names};
+use odradek_crds::{Cluster, Connect, Group, Team, Topic, User, names};
 use odradek_plan::cluster::client_access::clients_authority;
 use odradek_plan::cluster::reference::{Claim, ClusterState};
 use odradek_plan::connect::build::own_secrets;
@@ -18,7 +18,7 @@ use odradek_plan::connect::revision::given_secrets;
 use odradek_plan::kafka::ClusterKey;
 use odradek_plan::managed::limits;
 use odradek_plan::managed::resource::{self, ManagedResource};
-use odradek_plan::{connect, group, user};
+use odradek_plan::{connect, group, team, user};
 
 use crate::caches::Cache;
 use crate::cluster;
@@ -68,6 +68,7 @@ pub(super) fn of_clusters(context: Arc<Context>) -> impl FnMut(&Event<Deserializ
             }
             if differs(|hashes| hashes.for_users) {
                 context.users.trigger(|user| belongs_to(user, &key));
+                context.teams.trigger(|of| team::cluster_key(of) == key);
                 context.connects.trigger(|of| connect::validate::cluster_key(of) == key);
             }
             let concerns_all = differs(|hashes| hashes.for_all_topics);
@@ -178,6 +179,33 @@ pub(super) fn of_users(context: Arc<Context>) -> impl FnMut(&Event<DeserializeGu
             (before, _) => before.is_some(),
         });
         if may_release_name {
+            context.known_users.deletion.notify_one();
+        }
+    }
+}
+
+/// Triggers the other Teams for the same group, and the revocations once a Team may no longer need its group.
+pub(super) fn of_teams(context: Arc<Context>) -> impl FnMut(&Event<DeserializeGuard<Team>>) + Send {
+    let rank = |of: &Team| Rank {
+        cluster: team::cluster_key(of),
+        name: of.spec.group.clone(),
+        claim: match of.metadata.deletion_timestamp {
+            Some(_) => Claim::Released,
+            None if team::is_applied(of) => Claim::Owner,
+            None => Claim::Candidate,
+        },
+        signature: None,
+        uid: of.uid(),
+    };
+    let (mut by_rank, mut by_generation) = (ChangeTracker::default(), ChangeTracker::default());
+    move |event| {
+        let changed = by_name(by_rank.changes(event, |of| of.0.as_ref().ok().map(rank)));
+        if !changed.is_empty() {
+            context
+                .teams
+                .trigger(|other| changed.get(&other.spec.group).is_some_and(|ranks| has_rival(ranks, &rank(other))));
+        }
+        if !by_generation.changes(event, |of| of.meta().generation).is_empty() || !changed.is_empty() {
             context.known_users.deletion.notify_one();
         }
     }

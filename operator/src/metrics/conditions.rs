@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use kube::Resource;
-use odradek_crds::{Cluster, Connect, Connector, ConnectorStatus, Group, Topic, User};
+use odradek_crds::{Cluster, Connect, Connector, ConnectorStatus, Group, Team, Topic, User};
 use odradek_plan::balancing::needs_attention;
 use parking_lot::Mutex;
 use prometheus_client::collector::Collector;
@@ -28,6 +28,8 @@ pub struct Resources {
     pub groups: Cache<Group>,
     /// As for Topics.
     pub users: Cache<User>,
+    /// As for Topics.
+    pub teams: Cache<Team>,
     /// As for Clusters.
     pub connects: Cache<Connect>,
     /// As for Clusters, and the series of `CONNECTOR_SERIES`.
@@ -56,6 +58,7 @@ impl Collector for ConditionCollector {
         encode(&mut series, &resources.topics, |topic| Some(&topic.status.as_ref()?.conditions), is_stalled)?;
         encode(&mut series, &resources.groups, |group| Some(&group.status.as_ref()?.conditions), is_stalled)?;
         encode(&mut series, &resources.users, |user| Some(&user.status.as_ref()?.conditions), is_stalled)?;
+        encode(&mut series, &resources.teams, |team| Some(&team.status.as_ref()?.conditions), is_stalled)?;
         encode(&mut series, &resources.connects, |connect| Some(&connect.status.as_ref()?.conditions), is_plain)?;
         encode(&mut series, &resources.connectors, |of| Some(&of.status.as_ref()?.conditions), is_plain)?;
         encode_connectors(&mut encoder, &resources.connectors)

@@ -2,7 +2,7 @@
 //! The operator lists in a Secret which users the brokers of a cluster may know, and revokes the access of a user whose `User`
 //! resource was deleted. `odradek_plan` decides which users are in the list.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
@@ -13,11 +13,13 @@ use kube::api::{Api, ApiResource, DynamicObject, ObjectMeta};
 use kube::core::DeserializeGuard;
 use kube::runtime::events::EventType;
 use kube::{Resource, ResourceExt};
-use odradek_crds::{Cluster, User};
+use odradek_crds::{Cluster, Kind, User};
 use odradek_plan::audit::on_behalf_of;
 use odradek_plan::cluster::reference::{CLUSTER_NOT_AVAILABLE, ClusterState};
 use odradek_plan::kafka::ClusterKey;
-use odradek_plan::user::holder::without_certificate_prefix;
+use odradek_plan::kafka::users::TEAM_PREFIX;
+use odradek_plan::team;
+use odradek_plan::user::holder::{Holder, without_certificate_prefix};
 use odradek_plan::user::known_users::{self, has_access, is_admitted, is_needed, service_account_name};
 use odradek_plan::user::reconcile::{enforce_limits, remove_refused_acls, revoke};
 use odradek_plan::user::revocations::Revocation;
@@ -27,8 +29,9 @@ use odradek_plan::user::validate::{base_name, cluster_key};
 use serde_json::json;
 use tracing::{info, warn};
 
-use super::own_secret::outcome_of;
-use crate::apply::{ApplyError, phase_failure};
+use super::known_teams;
+use super::own_secret::{failed_call, outcome_of};
+use crate::apply::phase_failure;
 use crate::calls::{CallError, with_timeout};
 use crate::context::Context;
 use crate::context::known_users::ClusterUsers;
@@ -173,10 +176,8 @@ pub(super) async fn record(
     context: &Context,
 ) -> Result<(), UserOutcome> {
     let (key, namespace) = (cluster_key(user), user.namespace().unwrap_or_default());
-    let failed = |error: ApplyError| outcome_of(&phase_failure(&error));
-    let users = user_list::load(&key, context).await.map_err(|error| failed(error.into()))?;
-    let is_listed = || users.namespace_of(username).as_ref() == Some(&namespace);
-    if is_listed() {
+    let users = user_list::load(&key, context).await.map_err(failed_call)?;
+    if users.namespace_of(username).as_ref() == Some(&namespace) {
         return Ok(());
     }
     let mut waiting = users
@@ -186,10 +187,27 @@ pub(super) async fn record(
         waiting = users.add_waiting(username, &namespace, |_| Ok(()));
     }
     let _waiting = waiting.map_err(|error| UserOutcome::Rejected { reason: error.reason, message: error.message })?;
-    if Box::pin(user_list::write(&users, is_listed, &key, context)).await.map_err(failed)? {
+    write_entry(&users, Holder { name: username, namespace: &namespace, cluster: &key }, context).await
+}
+
+/// Like [`record`], for the group of a Team. `spec.access` limits the number of a tenant's groups.
+pub(crate) async fn record_team(holder: Holder<'_>, context: &Context) -> Result<(), UserOutcome> {
+    let users = user_list::load(holder.cluster, context).await.map_err(failed_call)?;
+    if users.namespace_of(holder.name).as_deref() == Some(holder.namespace) {
         return Ok(());
     }
-    let message = format!("Cluster {} does not exist any more", key.name);
+    let _waiting = users.add_waiting(holder.name, holder.namespace, |_| Ok::<_, UserOutcome>(()))?;
+    write_entry(&users, holder, context).await
+}
+
+/// Writes the list with an entry that is waiting.
+async fn write_entry(users: &ClusterUsers, holder: Holder<'_>, context: &Context) -> Result<(), UserOutcome> {
+    let is_listed = || users.namespace_of(holder.name).as_deref() == Some(holder.namespace);
+    let written = Box::pin(user_list::write(users, is_listed, holder.cluster, context)).await;
+    if written.map_err(|error| outcome_of(&phase_failure(&error)))? {
+        return Ok(());
+    }
+    let message = format!("Cluster {} does not exist any more", holder.cluster.name);
     Err(UserOutcome::WaitingForCluster { reason: CLUSTER_NOT_AVAILABLE, message })
 }
 
@@ -271,34 +289,7 @@ async fn revoke_batch(
     }
     context.users.wait_until_ready().await;
     let state = ClusterState::of(cluster);
-    // Users in namespaces that this operator does not watch may exist.
-    listed.retain(|_, namespace| context.users.covers(namespace));
-    let mut unreadable = Vec::new();
-    context.users.visit(|user| {
-        let metadata = user.map_or_else(|metadata| metadata, |user| &user.metadata);
-        let (Some(name), Some(namespace)) = (&metadata.name, &metadata.namespace) else { return };
-        let usernames = match user {
-            Ok(user) => known_users::usernames(&base_name(user)).to_vec(),
-            Err(_) => known_users::usernames(name).into_iter().chain([service_account_name(namespace, name)]).collect(),
-        };
-        for username in usernames {
-            if context.planted.has(PlantedBug::UnreadableUserNotRevoked) && user.is_err() {
-                listed.remove(&username);
-            }
-            if listed.get(&username) != Some(namespace)
-                || metadata.deletion_timestamp.is_some()
-                || !is_admitted(&username, namespace, key, &state)
-            {
-                continue;
-            }
-            match user {
-                Ok(user) if !has_access(user, &username, key) => continue,
-                Ok(_) => {}
-                Err(_) => unreadable.push((username.clone(), namespace.clone())),
-            }
-            listed.remove(&username);
-        }
-    });
+    let mut unreadable = remove_needed(&mut listed, key, &state, context);
     // Each pass checks a different sample in a different order, so that a slow failure is not always ahead of the same users.
     let (now, mut counts, mut listed) = (Instant::now(), HashMap::<String, usize>::new(), Vec::from_iter(listed));
     for entries in [&mut listed, &mut unreadable] {
@@ -320,11 +311,17 @@ async fn revoke_batch(
         let name = Some(known_users::resource_name(&username).to_owned());
         let resource = ObjectMeta { namespace: Some(namespace.clone()), name, ..ObjectMeta::default() };
         let revocation = Box::pin(revoke_unless_needed(key, &username, &namespace, is_unreadable, context));
-        match on_behalf_of("deleted or excluded User", &resource, revocation).await {
+        let kind = if username.starts_with(TEAM_PREFIX) { Kind::Team } else { Kind::User };
+        match on_behalf_of(&format!("deleted or excluded {kind}"), &resource, revocation).await {
             Ok(false) => {}
             Ok(true) => {
                 let cause = if is_admitted(&username, &namespace, key, &state) { "deleted" } else { "excluded" };
-                info!(user = username, cluster = key.name, namespace = key.namespace, "revoked access of {cause} User");
+                info!(
+                    user = username,
+                    cluster = key.name,
+                    namespace = key.namespace,
+                    "revoked access of {cause} {kind}"
+                );
                 let cluster_id =
                     cluster.status.as_ref().and_then(|status| status.cluster_id.clone()).unwrap_or_default();
                 let time = Context::now().0.as_second();
@@ -344,6 +341,57 @@ async fn revoke_batch(
     result
 }
 
+/// Removes the entries whose resources have their access according to the caches. Returns the entries of unreadable Users.
+fn remove_needed(
+    listed: &mut BTreeMap<String, String>,
+    key: &ClusterKey,
+    state: &ClusterState,
+    context: &Context,
+) -> Vec<(String, String)> {
+    // Users in namespaces that this operator does not watch may exist.
+    listed.retain(|name, namespace| {
+        if name.starts_with(TEAM_PREFIX) { context.teams.covers(namespace) } else { context.users.covers(namespace) }
+    });
+    context.teams.visit(|cached| {
+        let Ok(cached) = cached else { return };
+        let (principal, namespace) = (team::principal(cached), cached.namespace().unwrap_or_default());
+        if listed.get(&principal) == Some(&namespace)
+            && team::claims(cached, &principal, key)
+            && team::is_applied(cached)
+            && is_admitted(&principal, &namespace, key, state)
+        {
+            listed.remove(&principal);
+        }
+    });
+    let mut unreadable = Vec::new();
+    context.users.visit(|user| {
+        let metadata = user.map_or_else(|metadata| metadata, |user| &user.metadata);
+        let (Some(name), Some(namespace)) = (&metadata.name, &metadata.namespace) else { return };
+        let usernames = match user {
+            Ok(user) => known_users::usernames(&base_name(user)).to_vec(),
+            Err(_) => known_users::usernames(name).into_iter().chain([service_account_name(namespace, name)]).collect(),
+        };
+        for username in usernames {
+            if context.planted.has(PlantedBug::UnreadableUserNotRevoked) && user.is_err() {
+                listed.remove(&username);
+            }
+            if listed.get(&username) != Some(namespace)
+                || metadata.deletion_timestamp.is_some()
+                || !is_admitted(&username, namespace, key, state)
+            {
+                continue;
+            }
+            match user {
+                Ok(user) if !has_access(user, &username, key) => continue,
+                Ok(_) => {}
+                Err(_) => unreadable.push((username.clone(), namespace.clone())),
+            }
+            listed.remove(&username);
+        }
+    });
+    unreadable
+}
+
 /// Returns whether the user was revoked. The caller holds the lock of the name.
 async fn revoke_unless_needed(
     key: &ClusterKey,
@@ -352,6 +400,13 @@ async fn revoke_unless_needed(
     is_unreadable: bool,
     context: &Context,
 ) -> anyhow::Result<bool> {
+    if username.starts_with(TEAM_PREFIX) {
+        return Box::pin(known_teams::revoke_unless_needed(
+            Holder { name: username, namespace, cluster: key },
+            context,
+        ))
+        .await;
+    }
     // A User that the cache lacks has not been reconciled, so the usual deletion needs no call to the API server.
     let name = without_certificate_prefix(username);
     let is_cached = context.users.has_name(known_users::resource_name(username))

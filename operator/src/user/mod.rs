@@ -6,6 +6,7 @@
 //! must not be left with a password that no client knows.
 
 mod certificate;
+pub(crate) mod known_teams;
 pub mod known_users;
 mod own_secret;
 mod password;

@@ -20,6 +20,7 @@ mod gitops;
 mod groups;
 mod histories;
 mod http_services;
+mod identities;
 mod listeners;
 mod placement;
 mod process;

@@ -91,6 +91,7 @@ impl Resources {
                 Some(Kind::Topic) => resources.topics.push(typed(source, document)?),
                 Some(Kind::Group) => resources.groups.push(typed(source, document)?),
                 Some(Kind::User) => resources.users.push(typed(source, document)?),
+                Some(Kind::Team) => drop(resources.skipped.insert(kind.to_string())),
                 Some(Kind::Connect | Kind::Connector) => {
                     resources
                         .of_connect

@@ -65,6 +65,8 @@ pub struct ReferencedCluster {
     pub awaits_authorization: bool,
     /// Whether the spec gives the brokers a bucket.
     pub has_bucket: bool,
+    /// Whether a listener takes groups from tokens.
+    pub has_groups: bool,
     /// Number of brokers.
     pub brokers: i32,
     /// Whether `default.replication.factor` is configured.
@@ -99,6 +101,12 @@ impl ClusterState {
             has_authorization: cluster.spec.authorization.is_some(),
             awaits_authorization: applied.is_some_and(|applied| applied.enforced_by != wanted),
             has_bucket: cluster.spec.bucket.is_some(),
+            has_groups: cluster
+                .spec
+                .listeners
+                .iter()
+                .filter_map(|listener| listener.oauth())
+                .any(|of| of.groups_claim.is_some()),
             // A reduced spec.replicas does not remove brokers immediately.
             brokers: cluster.spec.replicas.max(status.and_then(|status| status.replicas).unwrap_or(0)),
             has_default_replicas: cluster.spec.config.contains_key("default.replication.factor"),
@@ -194,6 +202,8 @@ pub enum NameKind {
     User,
     /// A ServiceAccount of the resource's own namespace, which needs no prefix.
     ServiceAccount,
+    /// The group of a Team, which `spec.access` lists by its whole name.
+    Team,
 }
 
 impl NameKind {
@@ -203,7 +213,7 @@ impl NameKind {
             Self::Group => &rule.prefixes.groups,
             Self::TransactionalId => &rule.prefixes.transactional_ids,
             Self::User => &rule.prefixes.users,
-            Self::ServiceAccount => &[],
+            Self::ServiceAccount | Self::Team => &[],
         }
     }
 
@@ -211,6 +221,7 @@ impl NameKind {
         match self {
             // Kubernetes keeps the ServiceAccounts of namespaces apart.
             Self::ServiceAccount => true,
+            Self::Team => rule.teams.iter().any(|team| team == name),
             _ => self.prefixes(rule).iter().any(|prefix| name.starts_with(prefix)),
         }
     }
@@ -223,6 +234,7 @@ impl NameKind {
             Self::TransactionalId => "transactional id",
             Self::User => "user",
             Self::ServiceAccount => "ServiceAccount",
+            Self::Team => "team",
         }
     }
 }
@@ -262,6 +274,8 @@ pub fn check_access(
     }
     let (rule, (kind, name)) = refused.expect("an entry admits the namespace");
     let prefixes = match kind.prefixes(rule) {
+        _ if kind == NameKind::Team && rule.teams.is_empty() => "no team is allowed".to_owned(),
+        _ if kind == NameKind::Team => format!("allowed teams: {}", rule.teams.join(", ")),
         [] => "no prefix is allowed".to_owned(),
         prefixes => format!("allowed prefixes: {}", prefixes.join(", ")),
     };

@@ -12,6 +12,7 @@ use super::acls;
 use crate::cluster::reference::{self, ClusterState, NameKind, ReferencedCluster};
 use crate::failure::ValidationError;
 use crate::kafka::ClusterKey;
+use crate::kafka::users::TEAM_PREFIX;
 
 /// Ends the message about invalid rules.
 pub const INVALID_ACL_NEXT_STEP: &str = "; correct or remove each rule that is named here";
@@ -52,7 +53,9 @@ impl Holder<'_> {
         cluster: &ReferencedCluster,
         others: &[(NameKind, &str)],
     ) -> Result<AccessLimits, ValidationError> {
-        let own = if self.name.starts_with(&service_account::user_name(self.namespace, "")) {
+        let own = if let Some(group) = self.name.strip_prefix(TEAM_PREFIX) {
+            (NameKind::Team, group)
+        } else if self.name.starts_with(&service_account::user_name(self.namespace, "")) {
             (NameKind::ServiceAccount, self.name)
         } else {
             (NameKind::User, without_certificate_prefix(self.name))

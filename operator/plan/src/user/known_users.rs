@@ -4,7 +4,8 @@
 //! The list is a Secret in the Cluster's namespace. Each key stands for a user name, and its value is the namespace of
 //! the User. A name is added before the user is created on the brokers. The operator can therefore revoke the access of
 //! a deleted User later, even if no operator was running or no broker responded at the time of the deletion. As a
-//! result, Users need no finalizer, which would block the deletion of their namespace.
+//! result, Users need no finalizer, which would block the deletion of their namespace. A Team has such an entry too,
+//! with its principal as the name.
 //!
 //! The list is a Secret and not a ConfigMap because write access to it is enough to prevent revocations. It is also the
 //! only authority on which namespace a user belongs to, since a tenant may be able to write the status of its Users.
@@ -35,6 +36,7 @@ use crate::OPERATOR;
 use crate::cluster::reference::{self, ClusterState, LIMIT_EXCEEDED};
 use crate::failure::ValidationError;
 use crate::kafka::ClusterKey;
+use crate::kafka::users::TEAM_PREFIX;
 use crate::managed::signature::SigningKey;
 use crate::ownership::OwnershipError;
 
@@ -176,7 +178,8 @@ pub fn stand_in(username: &str, namespace: &str, cluster: &ClusterKey) -> User {
 /// trusted if the User could take it anyway: the Cluster admits it, and the list confirms no other User.
 pub fn verify_names(users: &mut [User], namespace_of: impl Fn(&str) -> Option<String>, state: &ClusterState) {
     fn own_name(user: &User) -> Option<&str> {
-        validate::managed_name(user).filter(|name| without_certificate_prefix(name) == validate::base_name(user))
+        let name = validate::managed_name(user).filter(|name| !name.starts_with(TEAM_PREFIX));
+        name.filter(|name| without_certificate_prefix(name) == validate::base_name(user))
     }
     let is_listed = |user: &User| own_name(user).and_then(&namespace_of).is_some_and(|of| user.namespace() == Some(of));
     let is_taken = users.iter().any(is_listed);
@@ -211,7 +214,7 @@ pub fn check_room<'a>(
     for (username, namespace) in entries {
         let size = self::key(username).len() + namespace.len();
         bytes += size;
-        if *namespace == own_namespace {
+        if *namespace == own_namespace && !username.starts_with(TEAM_PREFIX) {
             own_bytes += size;
             own_names.insert(without_certificate_prefix(username));
         }

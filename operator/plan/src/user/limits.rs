@@ -12,6 +12,7 @@ use odradek_crds::access::AccessLimits;
 use odradek_security::acl::{Acl, Operation, PatternType, Permission, ResourceType};
 
 use crate::cluster::reference::{self, NameKind, ReferencedCluster};
+use crate::kafka::ClusterKey;
 
 /// The operations with which a client could exceed these limits.
 pub(crate) fn denied_operations(limits: &AccessLimits) -> Vec<(ResourceType, Operation)> {
@@ -24,21 +25,22 @@ pub(crate) fn denied_operations(limits: &AccessLimits) -> Vec<(ResourceType, Ope
     denied.map(|(_, resource, operation)| (resource, operation)).collect()
 }
 
-/// Whether the namespace of a User has any limits.
-fn has_limits(user: &User, cluster: &ReferencedCluster) -> bool {
-    let namespace = user.namespace().unwrap_or_default();
-    reference::key(&user.spec.cluster_ref, &namespace).namespace != namespace
-        && reference::entries(cluster, &namespace).any(|entry| entry.limits.is_some())
-}
-
 /// The denials that a User with these ACLs needs. They follow from each entry of `spec.access` with a name that an ACL covers,
 /// which need not be the entry that admits the User.
 pub fn denials(user: &User, acls: &BTreeSet<Acl>, cluster: &ReferencedCluster) -> BTreeSet<Acl> {
-    let (namespace, mut denials) = (user.namespace().unwrap_or_default(), BTreeSet::new());
-    if !has_limits(user, cluster) {
-        return denials;
-    }
-    for entry in reference::entries(cluster, &namespace) {
+    let namespace = user.namespace().unwrap_or_default();
+    denials_for(&namespace, &reference::key(&user.spec.cluster_ref, &namespace), acls, cluster)
+}
+
+/// Like [`denials`], for any resource in this namespace.
+pub(crate) fn denials_for(
+    namespace: &str,
+    key: &ClusterKey,
+    acls: &BTreeSet<Acl>,
+    cluster: &ReferencedCluster,
+) -> BTreeSet<Acl> {
+    let mut denials = BTreeSet::new();
+    for entry in reference::entries(cluster, namespace).filter(|_| namespace != key.namespace) {
         for (resource, operation) in denied_operations(&entry.limits.unwrap_or_default()) {
             let kind = if resource == ResourceType::Topic { NameKind::Topic } else { NameKind::Group };
             let allowing = acls.iter().filter(|acl| {

@@ -52,9 +52,11 @@ spec:
     addressingStyle: path
     credentialsSecret: former-bucket
   authorization: {type: simple, superUsers: [root, admin]}
+  audit: {level: Changes, topic: true}
   access:
   - namespaces: {from: Names, names: [team-b, team-a]}
     prefixes: {topics: [a-], groups: [a-], transactionalIds: [a-], users: [a-]}
+    teams: [payments, /billing]
     limits: {topics: 10, partitions: 100, groups: 10, users: 10, minReplicas: 3, trustClients: true, producerByteRate: 1000, consumerByteRate: 1000, controllerMutationRate: 5}
   clusterCa: {generate: false, secretName: company-ca, validityDays: 90, renewalDays: 15}
   clientsCa: {generate: false, secretName: company-ca, validityDays: 90, renewalDays: 15}
@@ -72,7 +74,17 @@ spec:
     tls: true
     authentication:
       type: oauth
-      oauth: {issuer: "https://login.example.com", jwksUri: "https://login.example.com/keys", audience: [kafka]}
+      oauth:
+        issuer: https://login.example.com
+        jwksUri: https://login.example.com/keys
+        audience: [kafka]
+        caSecret: company-ca
+        userNameClaim: email
+        userNamePrefix: "person:"
+        fallbackUserNameClaim: client_id
+        fallbackUserNamePrefix: "program:"
+        groupsClaim: "[realm_access].[roles]"
+        groupsPrefix: "role:"
     networkPolicyPeers: *peers
     configuration:
       class: example.com/balancer
@@ -225,6 +237,30 @@ metadata:
 spec:
   clusterRef: {name: all}
   authentication: {type: tls, validityDays: 90, renewalDays: 15}
+---
+apiVersion: odradek.dev/v1alpha1
+kind: User
+metadata:
+  name: person
+spec:
+  clusterRef: {name: all}
+  authentication: {type: oauth, username: "person:alice@example.com"}
+  authorization:
+    type: simple
+    roles: [{role: Writer, prefix: orders-}, {role: Viewer, name: "*"}]
+---
+apiVersion: odradek.dev/v1alpha1
+kind: Team
+metadata:
+  name: payments
+spec:
+  clusterRef: {name: all, namespace: all-fields-server-side}
+  group: "role:payments"
+  authorization:
+    type: simple
+    roles: [{role: Owner, prefix: pay.}, {role: Reader, name: orders}]
+    acls:
+    - {type: deny, host: "*", resource: {type: topic, name: pay.cards, patternType: literal}, operations: [Write, Read]}
 ---
 apiVersion: odradek.dev/v1alpha1
 kind: Connect

@@ -170,6 +170,7 @@ impl Extreme {
         let spec = match self.kind {
             Kind::Topic => json!({"clusterRef": cluster, "partitions": 1}),
             Kind::User => json!({"clusterRef": cluster, "authentication": {"type": "scram-sha-512"}}),
+            Kind::Team => json!({"clusterRef": cluster, "group": name, "authorization": {"type": "simple"}}),
             Kind::Connect => {
                 let within_limits = json!({"offset.storage.partitions": 1, "status.storage.partitions": 1});
                 json!({"clusterRef": cluster, "replicas": 0, "groupId": name, "config": within_limits})
