@@ -144,6 +144,15 @@ impl TokenProvider {
         key.sign(&self.claims(audience, TOKEN_LIFETIME, "")?)
     }
 
+    /// As [`Self::token`] for the audience `kafka`, with other or further claims.
+    pub fn token_with(&self, changes: &Value) -> Result<String> {
+        let mut claims = self.claims("kafka", TOKEN_LIFETIME, "")?;
+        for (name, value) in changes.as_object().context("claims are an object")? {
+            claims[name] = value.clone();
+        }
+        self.key.sign(&claims)
+    }
+
     fn claims(&self, audience: &str, lifetime: Duration, nonce: &str) -> Result<Value> {
         let now = UNIX_EPOCH.elapsed()?.as_secs();
         Ok(json!({

@@ -3,6 +3,8 @@
 //! and small requests have small responses.
 #![allow(clippy::unwrap_used, reason = "a panic fails the test")]
 
+mod audit;
+
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,12 +17,12 @@ use odradek_security::acl::{Operation, ResourceType};
 use odradek_server::dispatch::Dispatcher;
 use odradek_wire::generate::{Source, Vocabulary};
 use odradek_wire::messages::{
-    AddPartitionsToTxnRequest, AddPartitionsToTxnTopic, AlterClientQuotasRequest, AlterUserScramCredentialsRequest,
-    AlteredEntity, CreateAclsRequest, EntityData, FindCoordinatorRequest, InitProducerIdRequest, JoinGroupRequest,
-    JoinGroupRequestProtocol, OffsetCommitRequest, OffsetCommitRequestPartition, OffsetCommitRequestTopic, OpData,
-    ProduceRequest, ScramCredentialUpsertion,
+    AclCreation, AddPartitionsToTxnRequest, AddPartitionsToTxnTopic, AlterClientQuotasRequest,
+    AlterUserScramCredentialsRequest, AlteredEntity, CreateAclsRequest, EntityData, FindCoordinatorRequest,
+    InitProducerIdRequest, JoinGroupRequest, JoinGroupRequestProtocol, OffsetCommitRequest,
+    OffsetCommitRequestPartition, OffsetCommitRequestTopic, OpData, ProduceRequest, ScramCredentialUpsertion,
 };
-use odradek_wire::{AnyRequest, ApiKey, Encoder, RequestEffect, RequestHeader, api_versions};
+use odradek_wire::{AnyRequest, ApiKey, Encoder, RequestEffect, RequestHeader, api_versions, requests};
 use tokio::runtime::Handle;
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
@@ -45,6 +47,8 @@ const SETTINGS: [(&str, &str); 5] = [
 const NAMES: [&str; 3] = ["visible.things", "hidden.things", "own.things"];
 const VISIBLE: usize = 0;
 const HIDDEN: usize = 1;
+/// This group of tokens has the same permissions as `alice`.
+const GROUP: &str = "staff";
 
 fn topic_id(topic: usize) -> Uuid {
     Uuid::from_u128(0x7d0e_93a1_5bc2_4f68_9a1b_3c5d_7e9f_1b00 + topic as u128)
@@ -66,8 +70,12 @@ fn offset_metadata(group: usize, topic: usize) -> String {
 /// A member of the hidden group.
 const MEMBER: &str = "hidden instance";
 
+/// Without an audit log, which would throttle the thousands of changes of one client.
 async fn cluster() -> Cluster {
-    let cluster = Cluster::with_settings(1, &SETTINGS);
+    filled(Cluster::with_settings(1, &SETTINGS)).await
+}
+
+async fn filled(cluster: Cluster) -> Cluster {
     let topics = NAMES.iter().enumerate().map(|(topic, name)| NewTopic {
         name: (*name).to_owned(),
         id: TopicId(topic_id(topic)),
@@ -91,7 +99,9 @@ async fn cluster() -> Cluster {
         may(Operation::Describe, ResourceType::TransactionalId, 0),
     ];
     let carol = allow("carol", Operation::Read, ResourceType::Topic, NAMES[HIDDEN]);
-    let creations = creations.into_iter().chain([carol]).collect();
+    let of_group =
+        creations.iter().map(|acl| AclCreation { principal: format!("Group:{GROUP}").into(), ..acl.clone() });
+    let creations = of_group.chain(creations.clone()).chain([carol]).collect();
     let created = cluster.ask(&CreateAclsRequest { creations }, 3).await;
     assert!(created.results.iter().all(|result| result.error_code == 0), "{created:?}");
 
@@ -213,6 +223,21 @@ async fn exchange(
     (request, frame.to_vec(), response)
 }
 
+/// The version and the source of a random request.
+fn source(key: ApiKey, seed: u64) -> ((ApiKey, i16), Source) {
+    // Names that alice may use are more frequent. Otherwise she could use few of those that a request repeats.
+    let [visible, hidden, own] = NAMES;
+    let texts = [visible, visible, own, own, hidden, "unknown"].map(Into::into).into();
+    let ids = vec![topic_id(0), topic_id(1), topic_id(2), Uuid::from_u128(7), Uuid::nil()];
+    // Among them are types of resources and of coordinators, and offsets with a special meaning.
+    let vocabulary = Arc::new(Vocabulary { texts, ids, numbers: vec![0, 1, 2, 3, 4, -1, -2, 32], longest_array: 8 });
+    let mut source = Source::with_vocabulary(seed << 16 | key.code() as u64, vocabulary);
+    let versions = (key.max_version() - key.min_version() + 1) as u64;
+    let version =
+        if seed.is_multiple_of(2) { key.max_version() } else { key.min_version() + source.below(versions) as i16 };
+    ((key, version), source)
+}
+
 fn client(user: &str) -> ConnectionContext {
     let client = connection_from("10.0.0.1:1");
     client.authenticate(if user == "ANONYMOUS" { Principal::anonymous() } else { Principal::user(user) });
@@ -227,12 +252,6 @@ fn contains(frame: &[u8], text: &[u8]) -> bool {
 async fn no_response_has_a_name_that_its_client_may_not_see() {
     const REQUESTS: u64 = 600;
     let cluster = cluster().await;
-    // Names that alice may use are more frequent. Otherwise she could use few of those that a request repeats.
-    let [visible, hidden, own] = NAMES;
-    let texts = [visible, visible, own, own, hidden, "unknown"].map(Into::into).into();
-    let ids = vec![topic_id(0), topic_id(1), topic_id(2), Uuid::from_u128(7), Uuid::nil()];
-    // Among them are types of resources and of coordinators, and offsets with a special meaning.
-    let vocabulary = Arc::new(Vocabulary { texts, ids, numbers: vec![0, 1, 2, 3, 4, -1, -2, 32], longest_array: 8 });
     let of_topic = |topic: usize| {
         [NAMES[topic].into(), topic_id(topic).as_bytes().to_vec(), retention(topic).into(), record(topic).into()]
     };
@@ -252,10 +271,7 @@ async fn no_response_has_a_name_that_its_client_may_not_see() {
         for &key in &keys {
             let (mut responses, mut in_sessions) = (0, BTreeSet::new());
             for seed in 0..REQUESTS {
-                let mut source = Source::with_vocabulary(seed << 16 | key.code() as u64, Arc::clone(&vocabulary));
-                let versions = (key.max_version() - key.min_version() + 1) as u64;
-                let version =
-                    if seed % 2 == 0 { key.max_version() } else { key.min_version() + source.below(versions) as i16 };
+                let ((_, version), mut source) = source(key, seed);
                 let (request, frame, response) = exchange(&cluster, &client, (key, version), &mut source).await;
                 let Some(response) = response else { continue };
                 responses += 1;

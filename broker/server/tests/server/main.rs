@@ -45,4 +45,5 @@ mod storage;
 mod streams_groups;
 mod support;
 mod tiered_storage;
+mod token_groups;
 mod transactions;

@@ -2,6 +2,7 @@
 //! Shared parts of the tests of single modules: a disk whose fsyncs can be blocked, a manual clock, a broker without
 //! sockets and controller, and requests to it.
 #![allow(clippy::unwrap_used, reason = "a test says what went wrong by failing")]
+pub(crate) mod audit;
 pub(crate) mod certificates;
 pub(crate) mod cluster;
 pub(crate) mod listeners;

@@ -14,8 +14,10 @@ use odradek_peers::controller::{CommittedReply, ControllerInbox, ControllerStatu
 use odradek_server::broker::{Broker, BrokerParts};
 use odradek_wire::messages::CreatableReplicaAssignment;
 use odradek_wire::{Request, requests};
+use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 
+use super::audit::AuditLines;
 use super::{Folder, ManualClock, later};
 
 const EPOCH: ControllerEpoch = 1;
@@ -24,6 +26,8 @@ const EPOCH: ControllerEpoch = 1;
 pub(crate) struct Cluster {
     pub(crate) broker: Arc<Broker>,
     pub(crate) clock: Arc<ManualClock>,
+    /// Empty unless the cluster is [audited](Self::audited).
+    pub(crate) audit_lines: Arc<AuditLines>,
     image: Arc<Mutex<Image>>,
     /// Keeps the simulated disk.
     pub(crate) folder: Folder,
@@ -37,12 +41,19 @@ impl Cluster {
 
     /// As [`Self::new`], with connections to the other brokers.
     pub(crate) fn with_peers(brokers: i32, peers: Arc<Peers>) -> Self {
-        Self::of(&[], Some(peers)).joined(brokers)
+        Self::of(&[], Some(peers), false).joined(brokers)
     }
 
     /// As [`Self::new`], with settings of broker 0.
     pub(crate) fn with_settings(brokers: i32, settings: &[(&str, &str)]) -> Self {
-        Self::of(settings, None).joined(brokers)
+        Self::of(settings, None, false).joined(brokers)
+    }
+
+    /// A single broker that writes its audit log.
+    pub(crate) fn audited(settings: &[(&str, &str)]) -> Self {
+        let cluster = Self::of(settings, None, true).joined(1);
+        tokio::spawn(Arc::clone(&cluster.broker.clients.audit).run(CancellationToken::new()));
+        cluster
     }
 
     fn joined(self, brokers: i32) -> Self {
@@ -50,7 +61,7 @@ impl Cluster {
         self
     }
 
-    fn of(settings: &[(&str, &str)], peers: Option<Arc<Peers>>) -> Self {
+    fn of(settings: &[(&str, &str)], peers: Option<Arc<Peers>>, is_audited: bool) -> Self {
         let (controller, inbox) = channel();
         inbox.publish_status(ControllerStatus {
             epoch: EPOCH,
@@ -61,7 +72,9 @@ impl Cluster {
         let folder = Folder::new();
         let clock = ManualClock::new();
         let parts = folder.parts(0, Arc::clone(&clock), settings);
-        let broker = Broker::new(BrokerParts { controller, peers: peers.unwrap_or(parts.peers), ..parts });
+        let audit_lines = Arc::<AuditLines>::default();
+        let audit = is_audited.then(|| audit_lines.options());
+        let broker = Broker::new(BrokerParts { controller, audit, peers: peers.unwrap_or(parts.peers), ..parts });
         let mut image = Image::empty();
         for record in bootstrap(&image, &ClusterId::new("test").unwrap()) {
             image.apply_mut(EPOCH, &record).unwrap();
@@ -70,7 +83,7 @@ impl Cluster {
         let image = Arc::new(Mutex::new(image));
         let (controllers, weak) = (Arc::clone(&image), Arc::downgrade(&broker));
         std::thread::spawn(move || run(&inbox, &controllers, &weak));
-        Self { broker, clock, image, folder }
+        Self { broker, clock, audit_lines, image, folder }
     }
 
     /// Registers and unfences a broker with the address `host` on the listener `test`.

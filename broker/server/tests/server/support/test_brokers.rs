@@ -73,9 +73,19 @@ impl TestBroker {
 
     /// Starts a broker whose private listener has these certificates.
     pub(crate) async fn start_with(id: i32, private: ListenerSecurity) -> Self {
+        Self::new(id, &[], private, ListenerSecurity::default()).await
+    }
+
+    /// Starts a broker with these settings, whose listener for clients has this security.
+    pub(crate) async fn start_for_clients(id: i32, settings: &[(&str, &str)], clients: ListenerSecurity) -> Self {
+        Self::new(id, settings, ListenerSecurity::default(), clients).await
+    }
+
+    async fn new(id: i32, settings: &[(&str, &str)], private: ListenerSecurity, clients: ListenerSecurity) -> Self {
         let (controller, inbox) = channel();
         let (peers, _) = peers(identity(id, "test", SECRET));
-        let broker = Broker::new(BrokerParts { controller, peers, ..Folder::new().parts(id, ManualClock::new(), &[]) });
+        let broker =
+            Broker::new(BrokerParts { controller, peers, ..Folder::new().parts(id, ManualClock::new(), settings) });
         let (requests, stopping, tasks) = (Budget::new(8 << 20), CancellationToken::new(), TaskTracker::new());
         let listener = |name: &str, security| Listener {
             name: name.into(),
@@ -85,7 +95,7 @@ impl TestBroker {
             ..broker_listener(&broker, &requests)
         };
         let private = serve(listener(PRIVATE_LISTENER, private)).await;
-        let plain = serve(listener("plain", ListenerSecurity::default())).await;
+        let plain = serve(listener("plain", clients)).await;
         Self { broker, inbox: Some(inbox), private, plain, requests, stopping, tasks }
     }
 

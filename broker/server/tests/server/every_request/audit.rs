@@ -1,0 +1,143 @@
+// SPDX-License-Identifier: Apache-2.0
+//! Random requests of every API: the audit log has each change and each read, and no secret. An ACL for a group has the same
+//! effect as one for the user.
+
+use std::sync::atomic::Ordering;
+
+use odradek_model::Planted;
+use odradek_security::sasl::TokenIdentity;
+use odradek_server::planted::PlantedBug;
+use serde_json::Value;
+
+use super::*;
+
+/// Sends `count` random requests of an API, one after the other. `check` gets each with its response.
+async fn send_all(
+    cluster: &Cluster,
+    client: &ConnectionContext,
+    (key, count): (ApiKey, u64),
+    mut check: impl AsyncFnMut(AnyRequest, Vec<u8>),
+) {
+    for seed in 0..count {
+        let (versioned, mut source) = source(key, seed);
+        let (request, _, response) = exchange(cluster, client, versioned, &mut source).await;
+        check(request, response.unwrap_or_default()).await;
+    }
+}
+
+/// Writes all lines and summaries, and returns those that are new.
+async fn events(cluster: &Cluster) -> Vec<Value> {
+    cluster.broker.clients.audit.flush().await;
+    let mut events = Vec::new();
+    // The output gets the last lines after the log has handed them out, and a change waits for all lines before its own.
+    let marker = requests::create_topic("no/topic", None, None, [], 1000);
+    cluster.ask(&marker, 7).await;
+    events.extend(cluster.audit_lines.take().into_iter().filter(|event| event["name"] != "no/topic"));
+    for event in &events {
+        let line = event.to_string();
+        assert!(!line.contains("record of topic") && !line.contains("offset of group"), "a secret is logged: {line}");
+    }
+    events
+}
+
+/// The APIs, those that only read first.
+fn keys() -> Vec<ApiKey> {
+    let mut keys: Vec<ApiKey> = api_versions::advertised().collect();
+    keys.sort_by_key(|key| key.effect() != RequestEffect::Reads);
+    keys
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn each_change_of_the_metadata_is_logged_before_it_happens() {
+    let mut changing = BTreeSet::new();
+    // A block of producer ids is no change that a person could look for.
+    for key in keys().into_iter().filter(|key| key.effect() != RequestEffect::Reads && *key != ApiKey::InitProducerId) {
+        let (cluster, client) = (cluster().await, client("ANONYMOUS"));
+        let mut end = cluster.image().end_offset();
+        cluster.audit_lines.take();
+        send_all(&cluster, &client, (key, 100), async |request, _| {
+            let is_begun = |event: &Value| event["result"] == "begun" && event["principal"] == "User:ANONYMOUS";
+            let is_logged = cluster.audit_lines.take().iter().any(is_begun);
+            if std::mem::replace(&mut end, cluster.image().end_offset()) != end {
+                assert!(is_logged, "the audit log lacks the change by {request:?}");
+                changing.insert(key.name());
+            }
+        })
+        .await;
+    }
+    // Otherwise the requests would prove nothing.
+    assert!(changing.len() >= 3, "{changing:?}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn each_delivered_record_is_logged() {
+    let (cluster, client) = (cluster().await, client("alice"));
+    let mut delivering = BTreeSet::new();
+    for key in keys().into_iter().filter(|key| key.effect() == RequestEffect::Reads || *key == ApiKey::ShareFetch) {
+        let mut is_delivered = false;
+        send_all(&cluster, &client, (key, 600), async |_, response| {
+            is_delivered |= contains(&response, record(VISIBLE).as_bytes());
+        })
+        .await;
+        let reads: Vec<Value> = events(&cluster).await.into_iter().filter(|event| event["type"] == "read").collect();
+        assert_eq!(!reads.is_empty(), is_delivered, "{}: {reads:?}", key.name());
+        for read in reads {
+            assert_eq!(
+                [&read["principal"], &read["name"], &read["action"]],
+                ["User:alice", NAMES[VISIBLE], key.name()]
+            );
+            delivering.insert(key.name());
+        }
+    }
+    assert!(delivering.contains("Fetch"), "{delivering:?}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_group_gets_the_same_responses_as_a_user() {
+    let (alice, member) = (client("alice"), client("dave"));
+    member
+        .token
+        .set(TokenIdentity { groups: ["other".to_owned(), GROUP.to_owned()].into(), ..TokenIdentity::default() });
+    let (first, second) = (cluster().await, cluster().await);
+    for key in keys() {
+        let is_reading = key.effect() == RequestEffect::Reads;
+        let mut seen = Vec::new();
+        for (cluster, client) in [(&first, &alice), (if is_reading { &first } else { &second }, &member)] {
+            let mut responses = Vec::new();
+            send_all(cluster, client, (key, 100), async |_, response| responses.push(response)).await;
+            let denied = events(cluster).await.into_iter().filter(|event| event["type"] == "denied");
+            let denials: u64 = denied.map(|event| event["count"].as_u64().unwrap()).sum();
+            // The responses to other requests depend on the timing of the coordinators.
+            seen.push((denials, is_reading.then_some(responses)));
+        }
+        assert!(seen[0] == seen[1], "{}: {} and {} denials", key.name(), seen[0].0, seen[1].0);
+    }
+}
+
+/// Sends requests of every API at once while the output is blocked. Returns whether the metadata has changed.
+fn changes_while_blocked() -> bool {
+    tokio::runtime::Runtime::new().unwrap().block_on(async {
+        let (cluster, client) = (cluster().await, client("ANONYMOUS"));
+        let end = cluster.image().end_offset();
+        cluster.audit_lines.is_blocked.store(true, Ordering::SeqCst);
+
+        let mut request: ProduceRequest = produce("more", 1);
+        request.topic_data[0].topic_id = topic_id(VISIBLE);
+        assert_eq!(cluster.ask(&request, 13).await.responses[0].partition_responses[0].error_code, 0);
+
+        let (cluster, mut exchanges) = (Arc::new(cluster), tokio::task::JoinSet::new());
+        let keys = keys().into_iter().filter(|key| *key != ApiKey::InitProducerId);
+        for (key, seed) in keys.flat_map(|key| (0..20).map(move |seed| (key, seed))) {
+            let (cluster, client, (versioned, mut source)) = (Arc::clone(&cluster), client.clone(), source(key, seed));
+            exchanges.spawn(async move { drop(exchange(&cluster, &client, versioned, &mut source).await) });
+        }
+        exchanges.join_all().await;
+        cluster.image().end_offset() != end
+    })
+}
+
+#[test]
+fn a_blocked_output_stops_changes_but_no_writes() {
+    assert!(!changes_while_blocked());
+    assert!(Planted::everywhere(PlantedBug::BegunWrittenLate, changes_while_blocked), "the planted bug was not found");
+}
