@@ -542,6 +542,31 @@ tests:
         summary: The certificate cluster-ca of bad expires within 14 days.
         runbook_url: docs/guides/alerts.md#odradekcertificateexpires
 
+- name: one audit log is blocked, and another loses events
+  interval: 1m
+  input_series:
+  - series: odradek_audit_output_blocked{odradek_cluster="bad",instance="bad-0-0"}
+    values: 0 1x5
+  - series: odradek_audit_lost_events_total{odradek_cluster="bad",instance="bad-1-0"}
+    values: 0 7x5
+  - series: odradek_audit_output_blocked{odradek_cluster="good",instance="good-0-0"}
+    values: 0x6
+  - series: odradek_audit_lost_events_total{odradek_cluster="good",instance="good-0-0"}
+    values: 7x6
+  alert_rule_test:
+  - {alertname: OdradekAuditLogIncomplete, eval_time: 1m, exp_alerts: []}
+  - alertname: OdradekAuditLogIncomplete
+    eval_time: 3m
+    exp_alerts:
+    - exp_labels: {severity: warning, odradek_cluster: bad, instance: bad-0-0}
+      exp_annotations:
+        summary: Broker bad-0-0 cannot write all events of its audit log.
+        runbook_url: docs/guides/alerts.md#odradekauditlogincomplete
+    - exp_labels: {severity: warning, odradek_cluster: bad, instance: bad-1-0}
+      exp_annotations:
+        summary: Broker bad-1-0 cannot write all events of its audit log.
+        runbook_url: docs/guides/alerts.md#odradekauditlogincomplete
+
 - name: the Lease is not repaired
   interval: 1m
   input_series:
