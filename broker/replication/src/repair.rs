@@ -91,6 +91,17 @@ impl RepairFacts<'_> {
         self.committed_epoch.filter(|epoch| *epoch >= self.partition.unclean_epoch)
     }
 
+    /// The offset that a leader's log must reach before it may replace this one. After an unclean election it may be shorter, and
+    /// it cannot grow while `min.insync.replicas` needs this replica.
+    fn required_end(&self) -> Offset {
+        let PartitionImage { recovering, unclean_epoch, leader_since, .. } = *self.partition;
+        let is_given_up = match self.committed_epoch {
+            Some(epoch) => epoch < unclean_epoch,
+            None => recovering && unclean_epoch == leader_since,
+        };
+        if is_given_up { 0 } else { self.high_watermark }
+    }
+
     /// Whether a log that begins at this offset has yet to copy records from this one, which may be their only copy.
     fn is_needed_for_backfill(&self, other_start: Offset) -> bool {
         self.backfill_start.is_some_and(|start| start.max(self.log_start) < other_start)
@@ -575,7 +586,7 @@ impl ReplicaRepair {
             // A leader that lacks committed records of this replica may be an older copy. Its own high watermark says
             // nothing, since it stands still while the ISR is too small.
             RepairOutcome::Verified { next_offset, log_start, log_end, .. }
-                if log_end >= facts.high_watermark && !facts.is_needed_for_backfill(log_start) =>
+                if log_end >= facts.required_end() && !facts.is_needed_for_backfill(log_start) =>
             {
                 let end = end.unwrap_or(log_end);
                 if next_offset >= end {

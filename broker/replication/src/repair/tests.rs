@@ -184,6 +184,21 @@ fn a_log_is_not_replaced_if_the_leader_has_other_records_at_its_committed_offset
 }
 
 #[test]
+fn a_shorter_log_is_copied_only_after_an_unclean_election() {
+    for (committed_epoch, unclean_epoch, is_replaced) in [(Some(3), 4, true), (None, 4, true), (None, 2, false)] {
+        let mut test = Test::new(2, &[2]);
+        (test.committed_epoch, test.partition.leader_epoch) = (committed_epoch, 4);
+        (test.partition.recovering, test.partition.unclean_epoch, test.partition.leader_since) =
+            (true, unclean_epoch, 4);
+        test.mark_lost();
+        test.patch_in_vain([SourceDiffers, SourceDiffers]);
+        test.run(&[(verify(0), Verified { next_offset: 99, log_start: 0, log_end: 99, leader_epoch: 0 })]);
+        let is_behind = test.repair.obstacle() == Some(RepairObstacle::LeaderBehind(BrokerId(2)));
+        assert_eq!((test.next() == RepairStep::ReplaceLog, is_behind), (is_replaced, !is_replaced));
+    }
+}
+
+#[test]
 fn a_follower_fetches_until_it_has_left_the_isr_and_again_once_it_is_intact() {
     let mut test = Test::new(2, &[1, 2, 3]);
     assert_eq!((test.next(), test.exclusion()), (RepairStep::Wait, (true, 0)));
