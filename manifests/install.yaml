@@ -61,7 +61,7 @@ spec:
                   unset, only the Cluster's own namespace is allowed.
                 items:
                   description: |-
-                    Allows Topics, Groups and Users from other namespaces. All the Kafka names that a resource uses must match the
+                    Allows Topics, Groups, Users and Teams from other namespaces. All the Kafka names that a resource uses must match the
                     prefixes of a single entry.
                   properties:
                     limits:
@@ -195,6 +195,17 @@ spec:
                           type: array
                           x-kubernetes-list-type: set
                       type: object
+                    teams:
+                      description: |-
+                        The groups of the OAuth provider for which these namespaces may have Teams. Such a Team replaces all permissions of its
+                        group, unless the Cluster's namespace has a Team for that group.
+                      items:
+                        maxLength: 128
+                        minLength: 1
+                        type: string
+                      maxItems: 16
+                      type: array
+                      x-kubernetes-list-type: set
                   required:
                   - namespaces
                   - prefixes
@@ -202,6 +213,25 @@ spec:
                 maxItems: 16
                 type: array
                 x-kubernetes-list-type: atomic
+              audit:
+                description: The audit log. A change of this field restarts the brokers.
+                properties:
+                  level:
+                    description: Which events the audit log records.
+                    enum:
+                    - "Off"
+                    - Changes
+                    - All
+                    type: string
+                  topic:
+                    description: |-
+                      If true, the brokers also copy the events to the topic __odradek_audit, which odradek audit and the console search.
+                      The topic keeps 30 days, and at most 1 GiB.
+                    type: boolean
+                type: object
+                x-kubernetes-validations:
+                - message: topic has no effect at the level Off
+                  rule: "!has(self.topic) || !self.topic || !has(self.level) || self.level != 'Off'"
               authorization:
                 description: Authorization of clients. If unset, all clients have full access.
                 properties:
@@ -809,31 +839,91 @@ spec:
                               minItems: 1
                               type: array
                               x-kubernetes-list-type: set
+                            caSecret:
+                              description: |-
+                                Secret whose entry ca.crt contains the CAs that sign the provider's certificate. The console uses it too. Defaults to
+                                the public CAs.
+                              maxLength: 253
+                              minLength: 1
+                              pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
+                              type: string
+                            fallbackUserNameClaim:
+                              description: >-
+                                The claim with the name if a token lacks userNameClaim, such as client_id for
+                                the tokens of programs.
+                              maxLength: 256
+                              minLength: 1
+                              pattern: ^([!-#%-Z^-~]([ -~]*[!-~])?|\[[!-&(-Z^-~]+\](\.?\[[!-&(-Z^-~]+\]){0,7})$
+                              type: string
+                            fallbackUserNamePrefix:
+                              description: Text before each name from fallbackUserNameClaim.
+                              maxLength: 64
+                              minLength: 1
+                              type: string
+                            groupsClaim:
+                              description: |-
+                                The claim with the user's groups, such as groups or `[realm_access].[roles]`. Teams and access control lists for
+                                Group:NAME apply only if this is set.
+                              maxLength: 256
+                              minLength: 1
+                              pattern: ^([!-#%-Z^-~]([ -~]*[!-~])?|\[[!-&(-Z^-~]+\](\.?\[[!-&(-Z^-~]+\]){0,7})$
+                              type: string
+                            groupsPrefix:
+                              description: Text before the name of each group.
+                              maxLength: 64
+                              minLength: 1
+                              type: string
                             issuer:
                               description: The issuer that a token must have.
                               maxLength: 2048
                               minLength: 1
                               type: string
                             jwksUri:
-                              description: URL of the provider's keys (JWKS).
+                              description: >-
+                                URL of the provider's keys (JWKS). Defaults to the one in the issuer's
+                                discovery document.
                               maxLength: 2048
                               pattern: ^https?://.+
+                              type: string
+                            userNameClaim:
+                              description: |-
+                                The claim with the user's name: a name such as email, or a path such as `[user].[name]`. Defaults to sub. Choose one
+                                that people cannot edit.
+                              maxLength: 256
+                              minLength: 1
+                              pattern: ^([!-#%-Z^-~]([ -~]*[!-~])?|\[[!-&(-Z^-~]+\](\.?\[[!-&(-Z^-~]+\]){0,7})$
+                              type: string
+                            userNamePrefix:
+                              description: >-
+                                Text before each of these names. It keeps them apart from the users of other
+                                listeners.
+                              maxLength: 64
+                              minLength: 1
                               type: string
                           required:
                           - audience
                           - issuer
-                          - jwksUri
                           type: object
+                          x-kubernetes-validations:
+                          - message: jwksUri is required unless the issuer is a URL
+                            rule: >-
+                              has(self.jwksUri) || self.issuer.startsWith('https://') ||
+                              self.issuer.startsWith('http://')
+                          - message: groupsPrefix needs groupsClaim
+                            rule: has(self.groupsClaim) || !has(self.groupsPrefix)
+                          - message: fallbackUserNamePrefix needs fallbackUserNameClaim
+                            rule: has(self.fallbackUserNameClaim) || !has(self.fallbackUserNamePrefix)
                         type:
                           description: |-
                             tls uses a certificate signed by the clients CA; scram-sha-512, scram-sha-256 and plain use a password; oauth
-                            uses a token.
+                            uses a token of an OAuth provider; service-account uses the token of a pod's ServiceAccount.
                           enum:
                           - tls
                           - scram-sha-512
                           - scram-sha-256
                           - plain
                           - oauth
+                          - service-account
                           type: string
                       required:
                       - type
@@ -1188,8 +1278,8 @@ spec:
                   - type
                   type: object
                   x-kubernetes-validations:
-                  - message: "authentication by tls or plain needs tls: true"
-                    rule: "!has(self.authentication) || !(self.authentication.type in ['tls', 'plain']) || (has(self.tls) && self.tls)"
+                  - message: "authentication by tls, plain or service-account needs tls: true"
+                    rule: "!has(self.authentication) || !(self.authentication.type in ['tls', 'plain', 'service-account']) || (has(self.tls) && self.tls)"
                   - message: >-
                       advertisedHostTemplate, brokers, annotations and nodePort are not for the type
                       internal
@@ -3229,6 +3319,12 @@ spec:
             the only copy of records; to stop using the bucket, remove backup, and switch off
             remote.storage.enable in each topic
           rule: "!has(oldSelf.status) || !has(oldSelf.status.bucket) || !oldSelf.status.bucket.used || (has(self.spec.bucket) ? self.spec.bucket.url : '') in [oldSelf.status.bucket.url, has(oldSelf.spec.bucket) ? oldSelf.spec.bucket.url : '']"
+        - message: >-
+            a listener with authentication by service-account needs spec.authorization,
+            since any pod can get a token
+          rule: >-
+            has(self.spec.authorization) || !self.spec.listeners.exists(l,
+            has(l.authentication) && l.authentication.type == 'service-account')
         - message: backup and restoreFrom need spec.bucket
           rule: has(self.spec.bucket) || (!has(self.spec.backup) && !has(self.spec.restoreFrom))
     served: true
@@ -3742,12 +3838,22 @@ spec:
                   type:
                     description: |-
                       tls uses a certificate; scram-sha-256 and scram-sha-512 use a password. With oauth, an OAuth provider
-                      authenticates the user, and the operator manages only access control lists and quotas.
+                      authenticates the user, and the operator manages only access control lists and quotas. With service-account,
+                      pods log in as the ServiceAccount that has the namespace and the name of this User, and the operator writes their client
+                      files to a ConfigMap with that name.
                     enum:
                     - tls
                     - scram-sha-256
                     - scram-sha-512
                     - oauth
+                    - service-account
+                    type: string
+                  username:
+                    description: |-
+                      For oauth: the name that the listener takes from the user's tokens, such as alice@example.com. Defaults to
+                      metadata.name. A change revokes the access of the former name.
+                    maxLength: 120
+                    minLength: 1
                     type: string
                   validityDays:
                     description: >-
@@ -3763,6 +3869,10 @@ spec:
                 x-kubernetes-validations:
                 - message: only scram-sha-256 and scram-sha-512 have a password
                   rule: "!has(self.password) || self.type.startsWith('scram-')"
+                - message: username is for type oauth
+                  rule: "!has(self.username) || self.type == 'oauth'"
+                - message: "username is the name in the token, and cannot be * or ANONYMOUS or begin with User:, Group: or system:"
+                  rule: "!has(self.username) || !(self.username.startsWith('system:') || self.username.startsWith('Group:') || self.username.startsWith('User:') || self.username in ['*', 'ANONYMOUS'])"
                 - message: validityDays and renewalDays are for type tls
                   rule: self.type == 'tls' || (!has(self.validityDays) && !has(self.renewalDays))
                 - message: renewalDays must be less than validityDays
@@ -3772,8 +3882,8 @@ spec:
                 properties:
                   acls:
                     description: >-
-                      All access control lists of the user. The operator removes any that are not
-                      listed here.
+                      Access control lists in addition to the roles. The operator removes any that
+                      neither field lists.
                     items:
                       description: Allows or denies operations on a resource.
                       properties:
@@ -3848,6 +3958,43 @@ spec:
                       - message: an operation does not exist for this type of resource
                         rule: "self.operations.all(o, o == 'All' || o in {'topic': ['Read', 'Write', 'Create', 'Describe', 'Delete', 'Alter', 'DescribeConfigs', 'AlterConfigs'], 'group': ['Read', 'Describe', 'Delete', 'DescribeConfigs', 'AlterConfigs'], 'cluster': ['Create', 'ClusterAction', 'DescribeConfigs', 'AlterConfigs', 'IdempotentWrite', 'Alter', 'Describe'], 'transactionalId': ['Describe', 'Write']}[self.resource.type])"
                     maxItems: 128
+                    type: array
+                    x-kubernetes-list-type: atomic
+                  roles:
+                    description: Abbreviations for the usual access control lists.
+                    items:
+                      description: >-
+                        A role for the topics, consumer groups and transactional ids with one name or
+                        prefix.
+                      properties:
+                        name:
+                          description: The name of the resources; * for all.
+                          maxLength: 255
+                          minLength: 1
+                          type: string
+                        prefix:
+                          description: The prefix of the names of the resources.
+                          maxLength: 255
+                          minLength: 1
+                          type: string
+                        role:
+                          description: |-
+                            Viewer describes topics and consumer groups with their settings. Reader also reads topics; to join a consumer group, it
+                            needs a rule in acls, since that permission can reset offsets. Writer also writes to topics and uses transactional ids.
+                            Owner may do everything.
+                          enum:
+                          - Viewer
+                          - Reader
+                          - Writer
+                          - Owner
+                          type: string
+                      required:
+                      - role
+                      type: object
+                      x-kubernetes-validations:
+                      - message: a role needs either name or prefix
+                        rule: has(self.name) != has(self.prefix)
+                    maxItems: 32
                     type: array
                     x-kubernetes-list-type: atomic
                   type:
@@ -3998,6 +4145,10 @@ spec:
                 x-kubernetes-list-map-keys:
                 - type
                 x-kubernetes-list-type: map
+              configMap:
+                description: Name of the ConfigMap that contains the client files for a ServiceAccount.
+                maxLength: 253
+                type: string
               observedGeneration:
                 description: Generation of the spec that this status describes.
                 format: int64
@@ -4020,6 +4171,296 @@ spec:
           rule: "!has(oldSelf.status) || !has(oldSelf.status.username) || self.spec.clusterRef == oldSelf.spec.clusterRef"
         - message: the name of a user with a certificate has at most 64 characters
           rule: self.spec.authentication.type != 'tls' || self.metadata.name.size() <= 64
+        - message: the name of a user for a ServiceAccount has at most 63 characters
+          rule: >-
+            self.spec.authentication.type != 'service-account' || self.metadata.name.size()
+            <= 63
+    served: true
+    storage: true
+    subresources:
+      status: {}
+---
+apiVersion: apiextensions.k8s.io/v1
+kind: CustomResourceDefinition
+metadata:
+  name: teams.odradek.dev
+spec:
+  group: odradek.dev
+  names:
+    categories:
+    - odradek
+    kind: Team
+    plural: teams
+    shortNames:
+    - odtm
+    singular: team
+  scope: Namespaced
+  versions:
+  - additionalPrinterColumns:
+    - jsonPath: .spec.clusterRef.name
+      name: Cluster
+      type: string
+    - jsonPath: .spec.group
+      name: Group
+      type: string
+    - jsonPath: .status.conditions[?(@.type=="Ready")].status
+      name: Ready
+      type: string
+    - jsonPath: .metadata.creationTimestamp
+      name: Age
+      type: date
+    name: v1alpha1
+    schema:
+      openAPIV3Schema:
+        description: >-
+          The permissions of a group of an OAuth provider in a Kafka cluster managed by
+          Odradek.
+        properties:
+          spec:
+            description: The desired state.
+            properties:
+              authorization:
+                description: >-
+                  What the members may do. A Team in another namespace than its Cluster cannot
+                  deny anything.
+                properties:
+                  acls:
+                    description: >-
+                      Access control lists in addition to the roles. The operator removes any that
+                      neither field lists.
+                    items:
+                      description: Allows or denies operations on a resource.
+                      properties:
+                        host:
+                          description: IP address or network of the clients, such as 10.1.0.0/16. Defaults to all.
+                          maxLength: 64
+                          minLength: 1
+                          type: string
+                        operations:
+                          description: >-
+                            The operations. Read, Write, Delete and Alter include Describe; AlterConfigs
+                            includes DescribeConfigs.
+                          items:
+                            description: An operation, with Kafka's name.
+                            enum:
+                            - All
+                            - Read
+                            - Write
+                            - Create
+                            - Delete
+                            - Alter
+                            - Describe
+                            - ClusterAction
+                            - DescribeConfigs
+                            - AlterConfigs
+                            - IdempotentWrite
+                            type: string
+                          maxItems: 12
+                          minItems: 1
+                          type: array
+                          x-kubernetes-list-type: set
+                        resource:
+                          description: The resource.
+                          properties:
+                            name:
+                              description: Name or prefix of the resources; * for all.
+                              maxLength: 255
+                              type: string
+                            patternType:
+                              description: How an access control list names resources.
+                              enum:
+                              - literal
+                              - prefix
+                              type: string
+                            type:
+                              description: Type of the resource.
+                              enum:
+                              - topic
+                              - group
+                              - cluster
+                              - transactionalId
+                              type: string
+                          required:
+                          - type
+                          type: object
+                          x-kubernetes-validations:
+                          - message: topic, group and transactionalId need a name, and cluster has none
+                            rule: "self.type == 'cluster' ? (!has(self.name) || self.name == '') : (has(self.name) && self.name != '')"
+                          - message: cluster has no patternType
+                            rule: self.type != 'cluster' || !has(self.patternType)
+                        type:
+                          description: Whether operations are allowed or denied.
+                          enum:
+                          - allow
+                          - deny
+                          type: string
+                      required:
+                      - operations
+                      - resource
+                      type: object
+                      x-kubernetes-validations:
+                      - message: an operation does not exist for this type of resource
+                        rule: "self.operations.all(o, o == 'All' || o in {'topic': ['Read', 'Write', 'Create', 'Describe', 'Delete', 'Alter', 'DescribeConfigs', 'AlterConfigs'], 'group': ['Read', 'Describe', 'Delete', 'DescribeConfigs', 'AlterConfigs'], 'cluster': ['Create', 'ClusterAction', 'DescribeConfigs', 'AlterConfigs', 'IdempotentWrite', 'Alter', 'Describe'], 'transactionalId': ['Describe', 'Write']}[self.resource.type])"
+                    maxItems: 128
+                    type: array
+                    x-kubernetes-list-type: atomic
+                  roles:
+                    description: Abbreviations for the usual access control lists.
+                    items:
+                      description: >-
+                        A role for the topics, consumer groups and transactional ids with one name or
+                        prefix.
+                      properties:
+                        name:
+                          description: The name of the resources; * for all.
+                          maxLength: 255
+                          minLength: 1
+                          type: string
+                        prefix:
+                          description: The prefix of the names of the resources.
+                          maxLength: 255
+                          minLength: 1
+                          type: string
+                        role:
+                          description: |-
+                            Viewer describes topics and consumer groups with their settings. Reader also reads topics; to join a consumer group, it
+                            needs a rule in acls, since that permission can reset offsets. Writer also writes to topics and uses transactional ids.
+                            Owner may do everything.
+                          enum:
+                          - Viewer
+                          - Reader
+                          - Writer
+                          - Owner
+                          type: string
+                      required:
+                      - role
+                      type: object
+                      x-kubernetes-validations:
+                      - message: a role needs either name or prefix
+                        rule: has(self.name) != has(self.prefix)
+                    maxItems: 32
+                    type: array
+                    x-kubernetes-list-type: atomic
+                  type:
+                    description: simple stands for access control lists.
+                    enum:
+                    - simple
+                    type: string
+                required:
+                - type
+                type: object
+              clusterRef:
+                description: The Cluster in which the team has these permissions.
+                properties:
+                  name:
+                    description: Name of the Cluster.
+                    maxLength: 32
+                    minLength: 1
+                    pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?$
+                    type: string
+                  namespace:
+                    description: |-
+                      Namespace of the Cluster. Defaults to the namespace of this resource. If the two differ, the Cluster must allow
+                      this resource's namespace in spec.access.
+                    maxLength: 63
+                    minLength: 1
+                    pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?$
+                    type: string
+                required:
+                - name
+                type: object
+              group:
+                description: >-
+                  The group as the tokens spell it, after the listener's groupsPrefix. A change
+                  revokes the access of the former group.
+                maxLength: 128
+                minLength: 1
+                type: string
+            required:
+            - authorization
+            - clusterRef
+            - group
+            type: object
+            x-kubernetes-validations:
+            - message: group is the name of one group, and cannot be *
+              rule: self.group != '*'
+          status:
+            default:
+              conditions:
+              - lastTransitionTime: "1970-01-01T00:00:00Z"
+                message: waiting for the operator to reconcile this resource
+                reason: NotReconciled
+                status: Unknown
+                type: Ready
+            description: The observed state.
+            properties:
+              conditions:
+                default:
+                - lastTransitionTime: "1970-01-01T00:00:00Z"
+                  message: waiting for the operator to reconcile this resource
+                  reason: NotReconciled
+                  status: Unknown
+                  type: Ready
+                description: Ready, Reconciling and Stalled.
+                items:
+                  properties:
+                    lastTransitionTime:
+                      description: Time of the last change of the status.
+                      format: date-time
+                      type: string
+                    message:
+                      description: Human-readable details, and how to fix a problem.
+                      maxLength: 32768
+                      type: string
+                    observedGeneration:
+                      description: Generation of the spec that the condition describes.
+                      format: int64
+                      minimum: 0
+                      type: integer
+                    reason:
+                      description: Machine-readable reason for the last transition.
+                      maxLength: 1024
+                      minLength: 1
+                      pattern: ^[A-Za-z]([A-Za-z0-9_,:]*[A-Za-z0-9_])?$
+                      type: string
+                    status:
+                      description: True, False or Unknown.
+                      enum:
+                      - "True"
+                      - "False"
+                      - Unknown
+                      type: string
+                    type:
+                      description: Type of the condition.
+                      maxLength: 316
+                      type: string
+                  required:
+                  - lastTransitionTime
+                  - message
+                  - reason
+                  - status
+                  - type
+                  type: object
+                maxItems: 32
+                type: array
+                x-kubernetes-list-map-keys:
+                - type
+                x-kubernetes-list-type: map
+              observedGeneration:
+                description: Generation of the spec that this status describes.
+                format: int64
+                type: integer
+              principal:
+                description: >-
+                  The principal in the access control lists, once the operator manages them for
+                  this Team.
+                maxLength: 253
+                type: string
+            type: object
+        required:
+        - spec
+        title: Team
+        type: object
     served: true
     storage: true
     subresources:
@@ -5002,13 +5443,13 @@ rules:
   resources: [clusters, topics, groups]
   verbs: [get, list, watch, patch]
 - apiGroups: [odradek.dev]
-  resources: [connects, connectors]
+  resources: [teams, connects, connectors]
   verbs: [get, list, watch]
 - apiGroups: [odradek.dev]
   resources: [users]
   verbs: [get, list, watch, create, patch, delete]
 - apiGroups: [odradek.dev]
-  resources: [clusters/status, topics/status, groups/status, users/status, connects/status, connectors/status]
+  resources: [clusters/status, topics/status, groups/status, users/status, teams/status, connects/status, connectors/status]
   verbs: [patch]
 - apiGroups: [odradek.dev]
   resources: [clusters/finalizers, topics/finalizers, users/finalizers]
@@ -5239,10 +5680,10 @@ metadata:
     rbac.authorization.k8s.io/aggregate-to-edit: "true"
 rules:
 - apiGroups: [odradek.dev]
-  resources: [clusters, topics, groups, users, connects, connectors]
+  resources: [clusters, topics, groups, users, teams, connects, connectors]
   verbs: [get, list, watch]
 - apiGroups: [odradek.dev]
-  resources: [topics, groups, users, connects, connectors]
+  resources: [topics, groups, users, teams, connects, connectors]
   verbs: [create, update, patch, delete]
 - apiGroups: [odradek.dev]
   resources: [connects/scale]
@@ -5260,5 +5701,5 @@ metadata:
     rbac.authorization.k8s.io/aggregate-to-view: "true"
 rules:
 - apiGroups: [odradek.dev]
-  resources: [clusters, topics, groups, users, connects, connectors]
+  resources: [clusters, topics, groups, users, teams, connects, connectors]
   verbs: [get, list, watch]

@@ -357,6 +357,14 @@ spec:
       annotations:
         summary: "The certificate {{ or $labels.certificate $labels.listener }} of {{ or $labels.instance $labels.cluster }} expires within 14 days."
         runbook_url: docs/guides/alerts.md#odradekcertificateexpires
+    - alert: OdradekAuditLogIncomplete
+      expr: odradek_audit_output_blocked == 1 or increase(odradek_audit_lost_events_total[15m]) > 0
+      for: 1m
+      labels:
+        severity: warning
+      annotations:
+        summary: "Broker {{ $labels.instance }} cannot write all events of its audit log."
+        runbook_url: docs/guides/alerts.md#odradekauditlogincomplete
     - alert: OdradekLeaseLost
       expr: odradek_lease_lost == 1
       for: 5m

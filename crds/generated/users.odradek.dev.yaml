@@ -84,12 +84,22 @@ spec:
                   type:
                     description: |-
                       tls uses a certificate; scram-sha-256 and scram-sha-512 use a password. With oauth, an OAuth provider
-                      authenticates the user, and the operator manages only access control lists and quotas.
+                      authenticates the user, and the operator manages only access control lists and quotas. With service-account,
+                      pods log in as the ServiceAccount that has the namespace and the name of this User, and the operator writes their client
+                      files to a ConfigMap with that name.
                     enum:
                     - tls
                     - scram-sha-256
                     - scram-sha-512
                     - oauth
+                    - service-account
+                    type: string
+                  username:
+                    description: |-
+                      For oauth: the name that the listener takes from the user's tokens, such as alice@example.com. Defaults to
+                      metadata.name. A change revokes the access of the former name.
+                    maxLength: 120
+                    minLength: 1
                     type: string
                   validityDays:
                     description: >-
@@ -105,6 +115,10 @@ spec:
                 x-kubernetes-validations:
                 - message: only scram-sha-256 and scram-sha-512 have a password
                   rule: "!has(self.password) || self.type.startsWith('scram-')"
+                - message: username is for type oauth
+                  rule: "!has(self.username) || self.type == 'oauth'"
+                - message: "username is the name in the token, and cannot be * or ANONYMOUS or begin with User:, Group: or system:"
+                  rule: "!has(self.username) || !(self.username.startsWith('system:') || self.username.startsWith('Group:') || self.username.startsWith('User:') || self.username in ['*', 'ANONYMOUS'])"
                 - message: validityDays and renewalDays are for type tls
                   rule: self.type == 'tls' || (!has(self.validityDays) && !has(self.renewalDays))
                 - message: renewalDays must be less than validityDays
@@ -114,8 +128,8 @@ spec:
                 properties:
                   acls:
                     description: >-
-                      All access control lists of the user. The operator removes any that are not
-                      listed here.
+                      Access control lists in addition to the roles. The operator removes any that
+                      neither field lists.
                     items:
                       description: Allows or denies operations on a resource.
                       properties:
@@ -190,6 +204,43 @@ spec:
                       - message: an operation does not exist for this type of resource
                         rule: "self.operations.all(o, o == 'All' || o in {'topic': ['Read', 'Write', 'Create', 'Describe', 'Delete', 'Alter', 'DescribeConfigs', 'AlterConfigs'], 'group': ['Read', 'Describe', 'Delete', 'DescribeConfigs', 'AlterConfigs'], 'cluster': ['Create', 'ClusterAction', 'DescribeConfigs', 'AlterConfigs', 'IdempotentWrite', 'Alter', 'Describe'], 'transactionalId': ['Describe', 'Write']}[self.resource.type])"
                     maxItems: 128
+                    type: array
+                    x-kubernetes-list-type: atomic
+                  roles:
+                    description: Abbreviations for the usual access control lists.
+                    items:
+                      description: >-
+                        A role for the topics, consumer groups and transactional ids with one name or
+                        prefix.
+                      properties:
+                        name:
+                          description: The name of the resources; * for all.
+                          maxLength: 255
+                          minLength: 1
+                          type: string
+                        prefix:
+                          description: The prefix of the names of the resources.
+                          maxLength: 255
+                          minLength: 1
+                          type: string
+                        role:
+                          description: |-
+                            Viewer describes topics and consumer groups with their settings. Reader also reads topics; to join a consumer group, it
+                            needs a rule in acls, since that permission can reset offsets. Writer also writes to topics and uses transactional ids.
+                            Owner may do everything.
+                          enum:
+                          - Viewer
+                          - Reader
+                          - Writer
+                          - Owner
+                          type: string
+                      required:
+                      - role
+                      type: object
+                      x-kubernetes-validations:
+                      - message: a role needs either name or prefix
+                        rule: has(self.name) != has(self.prefix)
+                    maxItems: 32
                     type: array
                     x-kubernetes-list-type: atomic
                   type:
@@ -340,6 +391,10 @@ spec:
                 x-kubernetes-list-map-keys:
                 - type
                 x-kubernetes-list-type: map
+              configMap:
+                description: Name of the ConfigMap that contains the client files for a ServiceAccount.
+                maxLength: 253
+                type: string
               observedGeneration:
                 description: Generation of the spec that this status describes.
                 format: int64
@@ -362,6 +417,10 @@ spec:
           rule: "!has(oldSelf.status) || !has(oldSelf.status.username) || self.spec.clusterRef == oldSelf.spec.clusterRef"
         - message: the name of a user with a certificate has at most 64 characters
           rule: self.spec.authentication.type != 'tls' || self.metadata.name.size() <= 64
+        - message: the name of a user for a ServiceAccount has at most 63 characters
+          rule: >-
+            self.spec.authentication.type != 'service-account' || self.metadata.name.size()
+            <= 63
     served: true
     storage: true
     subresources:

@@ -61,7 +61,7 @@ spec:
                   unset, only the Cluster's own namespace is allowed.
                 items:
                   description: |-
-                    Allows Topics, Groups and Users from other namespaces. All the Kafka names that a resource uses must match the
+                    Allows Topics, Groups, Users and Teams from other namespaces. All the Kafka names that a resource uses must match the
                     prefixes of a single entry.
                   properties:
                     limits:
@@ -195,6 +195,17 @@ spec:
                           type: array
                           x-kubernetes-list-type: set
                       type: object
+                    teams:
+                      description: |-
+                        The groups of the OAuth provider for which these namespaces may have Teams. Such a Team replaces all permissions of its
+                        group, unless the Cluster's namespace has a Team for that group.
+                      items:
+                        maxLength: 128
+                        minLength: 1
+                        type: string
+                      maxItems: 16
+                      type: array
+                      x-kubernetes-list-type: set
                   required:
                   - namespaces
                   - prefixes
@@ -202,6 +213,25 @@ spec:
                 maxItems: 16
                 type: array
                 x-kubernetes-list-type: atomic
+              audit:
+                description: The audit log. A change of this field restarts the brokers.
+                properties:
+                  level:
+                    description: Which events the audit log records.
+                    enum:
+                    - "Off"
+                    - Changes
+                    - All
+                    type: string
+                  topic:
+                    description: |-
+                      If true, the brokers also copy the events to the topic __odradek_audit, which odradek audit and the console search.
+                      The topic keeps 30 days, and at most 1 GiB.
+                    type: boolean
+                type: object
+                x-kubernetes-validations:
+                - message: topic has no effect at the level Off
+                  rule: "!has(self.topic) || !self.topic || !has(self.level) || self.level != 'Off'"
               authorization:
                 description: Authorization of clients. If unset, all clients have full access.
                 properties:
@@ -809,31 +839,91 @@ spec:
                               minItems: 1
                               type: array
                               x-kubernetes-list-type: set
+                            caSecret:
+                              description: |-
+                                Secret whose entry ca.crt contains the CAs that sign the provider's certificate. The console uses it too. Defaults to
+                                the public CAs.
+                              maxLength: 253
+                              minLength: 1
+                              pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
+                              type: string
+                            fallbackUserNameClaim:
+                              description: >-
+                                The claim with the name if a token lacks userNameClaim, such as client_id for
+                                the tokens of programs.
+                              maxLength: 256
+                              minLength: 1
+                              pattern: ^([!-#%-Z^-~]([ -~]*[!-~])?|\[[!-&(-Z^-~]+\](\.?\[[!-&(-Z^-~]+\]){0,7})$
+                              type: string
+                            fallbackUserNamePrefix:
+                              description: Text before each name from fallbackUserNameClaim.
+                              maxLength: 64
+                              minLength: 1
+                              type: string
+                            groupsClaim:
+                              description: |-
+                                The claim with the user's groups, such as groups or `[realm_access].[roles]`. Teams and access control lists for
+                                Group:NAME apply only if this is set.
+                              maxLength: 256
+                              minLength: 1
+                              pattern: ^([!-#%-Z^-~]([ -~]*[!-~])?|\[[!-&(-Z^-~]+\](\.?\[[!-&(-Z^-~]+\]){0,7})$
+                              type: string
+                            groupsPrefix:
+                              description: Text before the name of each group.
+                              maxLength: 64
+                              minLength: 1
+                              type: string
                             issuer:
                               description: The issuer that a token must have.
                               maxLength: 2048
                               minLength: 1
                               type: string
                             jwksUri:
-                              description: URL of the provider's keys (JWKS).
+                              description: >-
+                                URL of the provider's keys (JWKS). Defaults to the one in the issuer's
+                                discovery document.
                               maxLength: 2048
                               pattern: ^https?://.+
+                              type: string
+                            userNameClaim:
+                              description: |-
+                                The claim with the user's name: a name such as email, or a path such as `[user].[name]`. Defaults to sub. Choose one
+                                that people cannot edit.
+                              maxLength: 256
+                              minLength: 1
+                              pattern: ^([!-#%-Z^-~]([ -~]*[!-~])?|\[[!-&(-Z^-~]+\](\.?\[[!-&(-Z^-~]+\]){0,7})$
+                              type: string
+                            userNamePrefix:
+                              description: >-
+                                Text before each of these names. It keeps them apart from the users of other
+                                listeners.
+                              maxLength: 64
+                              minLength: 1
                               type: string
                           required:
                           - audience
                           - issuer
-                          - jwksUri
                           type: object
+                          x-kubernetes-validations:
+                          - message: jwksUri is required unless the issuer is a URL
+                            rule: >-
+                              has(self.jwksUri) || self.issuer.startsWith('https://') ||
+                              self.issuer.startsWith('http://')
+                          - message: groupsPrefix needs groupsClaim
+                            rule: has(self.groupsClaim) || !has(self.groupsPrefix)
+                          - message: fallbackUserNamePrefix needs fallbackUserNameClaim
+                            rule: has(self.fallbackUserNameClaim) || !has(self.fallbackUserNamePrefix)
                         type:
                           description: |-
                             tls uses a certificate signed by the clients CA; scram-sha-512, scram-sha-256 and plain use a password; oauth
-                            uses a token.
+                            uses a token of an OAuth provider; service-account uses the token of a pod's ServiceAccount.
                           enum:
                           - tls
                           - scram-sha-512
                           - scram-sha-256
                           - plain
                           - oauth
+                          - service-account
                           type: string
                       required:
                       - type
@@ -1188,8 +1278,8 @@ spec:
                   - type
                   type: object
                   x-kubernetes-validations:
-                  - message: "authentication by tls or plain needs tls: true"
-                    rule: "!has(self.authentication) || !(self.authentication.type in ['tls', 'plain']) || (has(self.tls) && self.tls)"
+                  - message: "authentication by tls, plain or service-account needs tls: true"
+                    rule: "!has(self.authentication) || !(self.authentication.type in ['tls', 'plain', 'service-account']) || (has(self.tls) && self.tls)"
                   - message: >-
                       advertisedHostTemplate, brokers, annotations and nodePort are not for the type
                       internal
@@ -3229,6 +3319,12 @@ spec:
             the only copy of records; to stop using the bucket, remove backup, and switch off
             remote.storage.enable in each topic
           rule: "!has(oldSelf.status) || !has(oldSelf.status.bucket) || !oldSelf.status.bucket.used || (has(self.spec.bucket) ? self.spec.bucket.url : '') in [oldSelf.status.bucket.url, has(oldSelf.spec.bucket) ? oldSelf.spec.bucket.url : '']"
+        - message: >-
+            a listener with authentication by service-account needs spec.authorization,
+            since any pod can get a token
+          rule: >-
+            has(self.spec.authorization) || !self.spec.listeners.exists(l,
+            has(l.authentication) && l.authentication.type == 'service-account')
         - message: backup and restoreFrom need spec.bucket
           rule: has(self.spec.bucket) || (!has(self.spec.backup) && !has(self.spec.restoreFrom))
     served: true

@@ -1,4 +1,4 @@
-# authentication by tls or plain needs tls: true
+# authentication by tls, plain or service-account needs tls: true
 {
   "apiVersion": "odradek.dev/v1alpha1",
   "kind": "Cluster",
