@@ -3,7 +3,7 @@
 mod kubernetes;
 
 use std::net::{Ipv4Addr, SocketAddr};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,6 +11,7 @@ use std::time::Duration;
 use anyhow::Context as _;
 use clap::Args;
 use odradek_admin::records::Mask;
+use odradek_client::Tls;
 use odradek_console::{LoginOptions, OidcOptions, Options, Platform};
 
 use crate::connection::registry::RegistryAddress;
@@ -86,6 +87,9 @@ struct OidcArguments {
     /// File with the secret of that client; a public client has none.
     #[arg(long = "oidc-client-secret-file", value_name = "FILE", requires = "oidc_issuer")]
     client_secret_file: Option<PathBuf>,
+    /// File with the CAs of the provider's certificate, in PEM. By default the CAs that the system trusts.
+    #[arg(long = "oidc-ca-file", id = "oidc_ca_file", value_name = "FILE", requires = "oidc_issuer")]
+    ca_file: Option<PathBuf>,
     /// The scopes to ask the provider for.
     #[arg(long = "oidc-scope", value_name = "SCOPES", default_value = "openid profile", requires = "oidc_issuer")]
     scope: String,
@@ -99,11 +103,18 @@ impl OidcArguments {
             secret.with_context(|| format!("--oidc-client-secret-file {}", path.display()))
         };
         let client_secret = self.client_secret_file.map(read).transpose()?;
-        let options =
-            OidcOptions { issuer, client_id, client_secret, scope: self.scope, tls: connection::system_tls() };
+        let tls = match self.ca_file {
+            Some(path) => read_authorities(&path).with_context(|| format!("--oidc-ca-file {}", path.display()))?,
+            None => connection::system_tls(),
+        };
+        let options = OidcOptions { issuer, client_id, client_secret, scope: self.scope, tls };
         options.check().map_err(UsageError)?;
         Ok(Some(options))
     }
+}
+
+fn read_authorities(path: &Path) -> anyhow::Result<Tls> {
+    Ok(Tls::from_pem(&std::fs::read(path)?)?)
 }
 
 pub(crate) async fn run(arguments: Arguments) -> anyhow::Result<ExitCode> {

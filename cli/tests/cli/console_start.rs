@@ -98,3 +98,24 @@ fn the_command_serves_tls_with_the_last_usable_certificate_and_has_metrics() {
     let line = r#"odradek_console_http_requests_total{method="GET",route="/api/v1/openapi.json",code="200"} 2"#;
     assert!(text.contains(line), "{text}");
 }
+
+#[test]
+fn the_provider_is_trusted_only_with_the_authority_in_the_ca_file() {
+    let folder = tempfile::tempdir().unwrap();
+    let [config, ca_file] = ["client.properties", "ca.crt"].map(|name| folder.path().join(name));
+    std::fs::write(&config, "bootstrap.servers=127.0.0.1:1\n").unwrap();
+    let [own, other] = ["own", "other"].map(|name| Ca::new(name).unwrap());
+    let identity = own.sign("provider", &["127.0.0.1"], Validity::Always).unwrap();
+    let (certificate, key) = identity.write(folder.path(), "tls").unwrap();
+    // Any server with TLS will do, since its status shows that the handshake has succeeded.
+    let arguments = ["--tls-cert-file", certificate.to_str().unwrap(), "--tls-key-file", key.to_str().unwrap()];
+    let provider = Console::start(&config, &arguments, Stdio::null());
+    let issuer = format!("https://{}", provider.address);
+    let is_trusted = |ca: &Ca| {
+        std::fs::write(&ca_file, ca.pem()).unwrap();
+        let arguments = ["--oidc-issuer", &issuer, "--oidc-client-id=app", "--oidc-ca-file", ca_file.to_str().unwrap()];
+        let console = Console::start(&config, &arguments, Stdio::null());
+        console.get("/login/oidc", crate::http::NOTHING).body.contains("responded with 404")
+    };
+    assert_eq!([&own, &other].map(is_trusted), [true, false]);
+}

@@ -154,7 +154,8 @@ fn single_sign_on_is_bound_to_the_browser_and_renews_its_token() {
     authorize();
     let finished = console.get(&callback, &cookie);
     assert!(finished.status == 200 && finished.body.contains("content=\"0; url=/topics\""), "{finished:?}");
-    assert!(console.get("/topics", &finished.cookie()).body.contains("Alice A."));
+    // The page has the name that the broker reports, and not the provider's `preferred_username`.
+    assert!(console.get("/topics", &finished.cookie()).body.contains("<bdi>alice</bdi>"));
 
     // A request shortly before the end of the first access token could reach the broker after it.
     let begun = Instant::now();

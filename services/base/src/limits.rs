@@ -12,6 +12,7 @@ use std::time::Duration;
 use axum::http::HeaderMap;
 use bytes::Bytes;
 use odradek_model::AllowanceHolder;
+use odradek_wire::Text;
 use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout};
@@ -24,7 +25,7 @@ use queue::Queue;
 /// `X-Forwarded-For` counts only by [`Peer::behind`], since each peer can forge it.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum LimitKey {
-    /// The user name, or the subject of a token.
+    /// The user name, also for a token.
     Account(Arc<str>),
     /// An address of IPv4, or a network of IPv6.
     Address(IpAddr),
@@ -73,6 +74,11 @@ impl Peer {
             self.note_request(None);
         }
         self
+    }
+
+    /// Names the service and this peer for the brokers' audit log, in a [`scope`](odradek_wire::via::scope).
+    pub fn via(&self, service: &str) -> Text {
+        format!("{service} {}", self.address).into()
     }
 
     fn last(&self) -> MutexGuard<'_, (LimitKey, Instant)> {

@@ -34,7 +34,7 @@ const LOGIN_WAIT: Duration = Duration::from_secs(10);
 pub const MAX_PASSWORD_BYTES: usize = 4096;
 /// Characters of a user name in the log of a failure.
 const MAX_LOGGED_NAME: usize = 255;
-/// The account of a token whose subject only the brokers can read.
+/// The account of a token whose subject only the brokers can read, if they do not report its user.
 pub const UNKNOWN_SUBJECT: &str = "token";
 
 /// A mechanism for passwords.
@@ -192,14 +192,15 @@ impl Accounts {
         Ok(None)
     }
 
-    /// Needs a [`Self::turn`]. `lifetime` is the time until the token expires, if it cannot be renewed.
+    /// Needs a [`Self::turn`]. `lifetime` is the time until the token expires, if it cannot be renewed. The account gets the
+    /// name that the brokers report for the token, and keeps its own only if they report none, like Apache Kafka.
     ///
     /// # Errors
     /// Fails with 401 if the brokers reject the token. Also fails if they cannot be reached.
     pub async fn check_token(
         &self,
         peer: &Peer,
-        account: Account,
+        mut account: Account,
         lifetime: Option<Duration>,
     ) -> Result<Accepted, Refusal> {
         let refused = "the brokers refuse the token; it must be a JWT that has not expired, with the issuer and the \
@@ -209,6 +210,9 @@ impl Accounts {
             tracing::info!(?account, %address, result = "refused", "login with a token failed");
             return Err(Refusal::unauthorized(refused));
         };
+        if let Some(name) = account.reported_name() {
+            (account.display_name, account.name) = (name.clone(), name);
+        }
         Ok(Accepted { account, client, lifetime })
     }
 

@@ -25,12 +25,20 @@ pub use table::{SessionKey, Sessions};
 /// The account of a login.
 #[derive(Debug)]
 pub struct Account {
-    /// The user name, or the subject of the token.
+    /// The name in ACLs, without `User:`. If the brokers do not report it for a token, it is the token's subject.
     pub name: String,
     /// The name on pages.
     pub display_name: String,
     /// What proves the identity on further connections.
     pub sasl: Sasl,
+}
+
+impl Account {
+    /// The user name that a broker has reported at the last login with a token.
+    pub(crate) fn reported_name(&self) -> Option<String> {
+        let principal = self.sasl.identity()?.principal;
+        Some(principal.strip_prefix("User:").unwrap_or(&principal).to_owned())
+    }
 }
 
 /// What all sessions share.
@@ -107,6 +115,14 @@ impl Session {
         }
     }
 
+    /// Ends the session if a renewed token belongs to another user name. Its limits and its log would name the wrong one.
+    fn end_if_renamed(&self) {
+        if self.account.as_ref().is_some_and(|account| account.reported_name().is_some_and(|name| name != account.name))
+        {
+            self.end();
+        }
+    }
+
     fn has_ended(&self) -> bool {
         self.end_if_rejected();
         *self.has_ended.borrow()
@@ -171,9 +187,14 @@ impl Caller {
         &self.limit_key
     }
 
-    /// The user name, or the subject of the token. `None` in a service without login.
+    /// See [`Account::name`]. `None` in a service without login.
     pub fn account(&self) -> Option<&str> {
         self.session.account.as_ref().map(|account| account.name.as_str())
+    }
+
+    /// The sorted groups of the caller's token. Two callers of one account have the same permissions only if these are equal.
+    pub fn groups(&self) -> Vec<String> {
+        self.sasl().and_then(Sasl::identity).map(|identity| identity.groups).unwrap_or_default()
     }
 
     /// The name for the header of a page. `None` in a service without login.

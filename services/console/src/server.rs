@@ -18,6 +18,7 @@ use odradek_service::{
     BodyLimit, Endpoints, Guard, Limit, MAX_HEAD, Peer, Server, Service, Settings, Size, StartError, count_response,
     read_body,
 };
+use odradek_wire::via;
 use tokio::sync::watch;
 
 use crate::limits::{MAX_BODIES, MAX_BODY, MAX_CONNECTIONS, SERVICE};
@@ -74,6 +75,7 @@ fn router(console: &Console, login: &Login, own_account: Option<watch::Receiver<
     login
         .protect(routes.layer(read_up_to(MAX_BODY)).layer(from_fn(render::note_account)))
         .merge(login.routes().layer(read_up_to(MAX_HEAD)))
+        .layer(from_fn(name_visitor))
         .route(assets::PATH, get(assets::serve))
         .layer(DefaultBodyLimit::max(MAX_BODY))
         .layer(from_fn(crate::routes::remove_trailing_slash))
@@ -83,6 +85,11 @@ fn router(console: &Console, login: &Login, own_account: Option<watch::Receiver<
         .layer(from_fn_with_state(console.clone(), guard::check_host))
         .layer(map_response(guard::add_headers))
         .with_state(console.clone())
+}
+
+/// Tells the brokers the visitor's address, for their audit log. A handler that spawns a task must pass it on.
+async fn name_visitor(Extension(peer): Extension<Peer>, request: Request, next: Next) -> Response {
+    via::scope(Some(peer.via(SERVICE)), next.run(request)).await
 }
 
 async fn limit_response(

@@ -28,7 +28,7 @@ impl Parts {
 
 #[derive(Debug)]
 pub(crate) struct Account {
-    /// The user name or the subject of the token, the same on all replicas. Empty without a login.
+    /// The user name, which is the same on all replicas. Empty without a login.
     pub(crate) principal: Arc<str>,
     limit_key: LimitKey,
     limits: Arc<Limits>,
@@ -105,10 +105,10 @@ impl AccountTable {
     /// `authorization` is the header with which the caller has logged in.
     pub(crate) fn of_caller(&self, caller: &Caller, authorization: &[u8]) -> Arc<Account> {
         Arc::clone(caller.state::<OnceLock<Arc<Account>>>().get_or_init(|| {
-            let has_token = caller.sasl().is_some_and(|sasl| sasl.user().is_none());
+            let is_unnamed = caller.sasl().is_some_and(|sasl| sasl.user().is_none() && sasl.identity().is_none());
             let principal: Arc<str> = match caller.account().unwrap_or_default() {
                 // Only the brokers know whether two such tokens have the same principal.
-                UNKNOWN_SUBJECT | "" if has_token => {
+                UNKNOWN_SUBJECT | "" if is_unnamed => {
                     format!("token:{}", URL_SAFE_NO_PAD.encode(digest(&SHA256, authorization))).into()
                 }
                 name => name.into(),

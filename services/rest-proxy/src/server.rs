@@ -10,6 +10,7 @@ use axum::http::header::{ALLOW, AUTHORIZATION, CACHE_CONTROL, RETRY_AFTER, WWW_A
 use axum::http::{HeaderValue, Method, StatusCode, Uri};
 use axum::response::{IntoResponse as _, Response};
 use odradek_service::{Accounts, Caller, Endpoints, Guard, Peer, Server, Service, Sessions, Settings, StartError};
+use odradek_wire::{Text, via};
 use tokio::time::sleep;
 use tower::ServiceExt as _;
 
@@ -148,7 +149,7 @@ impl Frontend {
         if request.headers().get(REPLICA_HEADER).is_some_and(|id| id != own.to_string().as_str()) {
             return Err(ApiError::new(421, "the request is for another replica"));
         }
-        let uri = request.uri().clone();
+        let (uri, mut source) = (request.uri().clone(), None);
         let path = route_path(uri.path());
         if path != uri.path() {
             *request.uri_mut() = path.parse().map_err(|_| ApiError::bad_request("the path is malformed"))?;
@@ -165,20 +166,21 @@ impl Frontend {
             _ if request.method() == Method::HEAD && path.starts_with("/consumers/") && path.ends_with("/records") => {
                 return Ok((StatusCode::METHOD_NOT_ALLOWED, [(ALLOW, "GET")]).into_response());
             }
-            _ => self.admit(&mut request, uri).await?,
+            _ => source = Some(self.admit(&mut request, uri).await?),
         }
-        let Ok(response) = Router::clone(&self.routes).oneshot(request).await;
+        let Ok(response) = via::scope(source, Router::clone(&self.routes).oneshot(request)).await;
         Ok(response)
     }
 
-    async fn admit(&self, request: &mut Request, uri: Uri) -> Result<(), ApiError> {
+    /// Returns how the brokers' audit log names the caller's address.
+    async fn admit(&self, request: &mut Request, uri: Uri) -> Result<Text, ApiError> {
         let peer: Peer = request.extensions_mut().remove().expect("the server names the peer of each request");
         let peer = peer.behind(&self.proxy.options.trusted_proxies, request.headers());
         let authorization = request.headers().get(AUTHORIZATION).map(HeaderValue::as_bytes).unwrap_or_default();
         let caller = self.login.caller(&peer, authorization).await?;
         let account = self.accounts.of_caller(&caller, authorization);
         request.extensions_mut().insert(Admission { proxy: Arc::clone(&self.proxy), account, caller, uri });
-        Ok(())
+        Ok(peer.via("rest-proxy"))
     }
 }
 

@@ -47,6 +47,7 @@ impl Recheck {
             Ok(metadata) => *self.metadata.lock() = metadata,
             Err(_) => session.end_if_rejected(),
         }
+        session.end_if_renamed();
         self.silent.lock().extend(silent);
     }
 }

@@ -12,6 +12,7 @@ use odradek_admin::user::{self, NewPassword};
 use odradek_admin::{Command, Error, group, retention};
 use odradek_client::{Client, Subject};
 use odradek_wire::ErrorCode;
+use odradek_wire::via;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
@@ -237,12 +238,12 @@ impl Change {
     pub(super) async fn apply(self, console: Console, caller: Caller) -> Result<Done, Failure> {
         // A task of its own: a browser that disconnects must neither interrupt a change nor keep it out of the log. The
         // timeouts of the session's clients end it.
-        let task = tokio::spawn(async move {
+        let task = tokio::spawn(via::scope(via::current(), async move {
             let result = self.check_and_execute(&console, &caller).await;
             let (operation, object) = self.log_entry();
             change_log::record(caller.account(), operation, &object, &result.as_ref().map_err(|it| &it.problem));
             result
-        });
+        }));
         task.await.unwrap_or_else(|error| {
             let detail = format!("the change was interrupted ({error}); check whether it has taken effect");
             Err(Problem::new(StatusCode::INTERNAL_SERVER_ERROR, detail).into())

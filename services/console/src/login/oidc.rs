@@ -199,7 +199,8 @@ impl Provider {
         })?;
         let identity = tokens.id_token.as_deref().and_then(unverified_claims).unwrap_or_default();
         let subject = self.check_identity(&identity, flow).map_err(failed)?;
-        // ACLs name the subject of the access token, which some providers choose differently.
+        // These names count only if the brokers report none. By default, Apache Kafka's ACLs name the subject of the access
+        // token, which some providers choose differently.
         let access = unverified_claims(&tokens.access_token).unwrap_or_default();
         let name = access["sub"].as_str().unwrap_or(subject).to_owned();
         let display_name = identity["preferred_username"].as_str().unwrap_or(&name).to_owned();

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use axum::http::StatusCode;
 use odradek_service::{Limit, Permit, Size};
+use odradek_wire::via;
 use tokio::runtime::Handle;
 use tokio::task::{block_in_place, spawn_blocking};
 use tokio::time::timeout;
@@ -58,7 +59,7 @@ impl Reads {
 pub(super) fn spawn<T: Send + 'static>(
     work: impl Future<Output = Result<T, Problem>> + Send + 'static,
 ) -> impl Future<Output = Result<T, Problem>> {
-    let runtime = Handle::current();
+    let (runtime, work) = (Handle::current(), via::scope(via::current(), work));
     let thread = spawn_blocking(move || runtime.block_on(work));
     async { thread.await.map_err(|error| Problem::new(StatusCode::INTERNAL_SERVER_ERROR, error.to_string()))? }
 }

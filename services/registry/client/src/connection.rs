@@ -1,8 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
 //! Requests to the instances of a registry: addresses, login and retries.
 
-use std::sync::Arc;
+use std::hash::{BuildHasher as _, RandomState};
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -26,6 +27,9 @@ const WRITE_TIMEOUT: Duration = Duration::from_secs(45);
 const RETRY_PAUSE: Duration = Duration::from_millis(300);
 /// Every registry serves this path, and responds with an error code of its own, because ids count from 1.
 const PROBE_PATH: &str = "/schemas/ids/0";
+
+/// Shortens the groups of a token for the keys of caches. Its seed is random, so a caller cannot cause a collision.
+static GROUP_HASHER: LazyLock<RandomState> = LazyLock::new(RandomState::new);
 
 /// The account at a registry.
 #[derive(Clone, Debug)]
@@ -110,13 +114,16 @@ impl Registry {
         matches!(self.login, Login::Cluster(_))
     }
 
-    /// The client for a caller of a service. Cached schemas are not shared between callers.
+    /// The client for a caller of a service. Cached schemas are not shared between callers, nor between tokens of one user
+    /// with different groups.
     #[must_use]
     pub fn for_caller(self, name: &str, sasl: &Sasl) -> Self {
         if !self.uses_cluster_accounts() {
             return self;
         }
-        Self { login: Login::Cluster(Some(sasl.clone())), caller: Some(format!("{} {name}", sasl.mechanism())), ..self }
+        let groups = GROUP_HASHER.hash_one(sasl.identity().map(|identity| identity.groups));
+        let caller = Some(format!("{} {groups:016x} {name}", sasl.mechanism()));
+        Self { login: Login::Cluster(Some(sasl.clone())), caller, ..self }
     }
 
     pub(crate) async fn get<T: DeserializeOwned>(&self, path: &str) -> Result<T, Error> {

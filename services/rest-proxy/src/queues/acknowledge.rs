@@ -128,9 +128,10 @@ pub(super) async fn handle(call: Call) -> Outcome {
 /// Returns an answer for each entry.
 async fn apply(call: &Call, queue: u64, entries: &[Entry]) -> Vec<Answer> {
     let outcomes: Vec<(Receipt, _)> = entries.iter().map(|entry| (entry.receipt.job, entry.outcome)).collect();
-    let results = match table::find(call, queue) {
-        Some(queue) => queue.consumer.acknowledge(&outcomes).await,
-        None => vec![Err(AcknowledgeError::LockLost); entries.len()],
+    let results = match table::find(call, queue).await {
+        Ok(Some(queue)) => queue.consumer.acknowledge(&outcomes).await,
+        Ok(None) => vec![Err(AcknowledgeError::LockLost); entries.len()],
+        Err(error) => return vec![Err(error); entries.len()],
     };
     let convert = |error| match error {
         AcknowledgeError::LockLost => ApiError::new(410, error.to_string()),

@@ -18,6 +18,7 @@ use crate::account::Account;
 use crate::call::Call;
 use crate::error::ApiError;
 use crate::limits::Budget;
+use crate::permissions::Permission;
 use crate::proxy::Proxy;
 
 /// How long an inactive consumer, such as that for a missing topic, may keep its permit.
@@ -28,6 +29,8 @@ pub(super) struct Queue {
     pub(super) id: u64,
     group: String,
     topic: TopicName,
+    /// The groups of the token that has opened the queue, which has passed the checks of permissions.
+    token_groups: Vec<String>,
     pub(super) consumer: ShareConsumer,
     pub(super) schemas: JobSchemas,
     _permit: Permit,
@@ -73,6 +76,7 @@ pub(super) fn open(call: &Call, topic: &TopicName) -> Result<Arc<Queue>, ApiErro
         id: call.proxy.part::<NextId>().0.fetch_add(1, Ordering::Relaxed),
         group: group.to_owned(),
         topic: topic.clone(),
+        token_groups: call.caller.groups(),
         consumer: ShareConsumer::new(call.caller.config(), options),
         schemas: JobSchemas::default(),
         _permit: permit,
@@ -82,12 +86,18 @@ pub(super) fn open(call: &Call, topic: &TopicName) -> Result<Arc<Queue>, ApiErro
     Ok(queue)
 }
 
-/// As [`open`], for the consumer that a receipt names.
-pub(super) fn find(call: &Call, id: u64) -> Option<Arc<Queue>> {
+/// As [`open`], for the consumer that a receipt names. Its connections may belong to a token with other groups, whose
+/// permissions this caller must not borrow.
+pub(super) async fn find(call: &Call, id: u64) -> Result<Option<Arc<Queue>>, ApiError> {
     let part = call.account.part::<Queues>();
-    let queue = part.lock().iter().find(|queue| queue.id == id && queue.group == call.param("group")).cloned()?;
+    let queue = part.lock().iter().find(|queue| queue.id == id && queue.group == call.param("group")).cloned();
+    let Some(queue) = queue else { return Ok(None) };
+    if queue.token_groups != call.caller.groups() {
+        Permission::ReadGroup(queue.group.clone()).require(&call.caller).await?;
+        Permission::ReadTopic(queue.topic.clone()).require(&call.caller).await?;
+    }
     queue.consumer.set_config(call.caller.config());
-    Some(queue)
+    Ok(Some(queue))
 }
 
 async fn close_when_unused(proxy: Arc<Proxy>, part: Arc<Queues>, queue: Arc<Queue>) {

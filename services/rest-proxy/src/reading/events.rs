@@ -21,6 +21,7 @@ use odradek_admin::records::Lookup;
 use odradek_client::{ConsumedRecord, Isolation, Position, Skipped};
 use odradek_model::{TopicName, TopicPartition};
 use odradek_service::{Operation, Permit};
+use odradek_wire::via;
 use schemars::JsonSchema;
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -124,7 +125,11 @@ fn event(name: &str, id: Option<&EventId>, data: &Value) -> String {
 
 async fn stream_events(call: Call) -> Outcome {
     let stream = Box::new(Stream::open(Arc::new(call)).await?);
-    let chunks = unfold(stream, |mut stream| async move { Some((Ok::<_, Infallible>(stream.next().await?), stream)) });
+    // The server polls the body after the handler has returned.
+    let source = via::current();
+    let chunks = unfold(stream, move |mut stream| {
+        via::scope(source.clone(), async move { Some((Ok::<_, Infallible>(stream.next().await?), stream)) })
+    });
     Ok(respond(Body::from_stream(chunks)))
 }
 
