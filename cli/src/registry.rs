@@ -11,7 +11,7 @@ use std::time::Duration;
 use anyhow::{Context as _, Result};
 use clap::{Args, Subcommand};
 use odradek_model::TopicName;
-use odradek_registry_server::{DEFAULT_GROUP, DEFAULT_TOPIC, Options, Peers};
+use odradek_registry_server::{AuditOutput, DEFAULT_GROUP, DEFAULT_TOPIC, Options, Peers};
 
 use crate::connection::{self, ClusterOptions};
 use crate::service::peers::{PeerOptions, parse_host};
@@ -85,7 +85,8 @@ pub(crate) async fn run(arguments: Arguments) -> Result<ExitCode> {
         tls: arguments.peer_tls.watch(service.tls_cert_file)?,
     };
     let (allow_anonymous, public_urls) = (service.allow_anonymous, service.public_url);
-    let options = Options { cluster, login, allow_anonymous, public_urls, topic, group, peers: Some(peers) };
+    let (peers, audit_output) = (Some(peers), AuditOutput::StandardOutput);
+    let options = Options { cluster, login, allow_anonymous, public_urls, topic, group, peers, audit_output };
     service::serve("registry", odradek_registry_server::start(endpoints, options), &url, stop, Duration::ZERO).await
 }
 

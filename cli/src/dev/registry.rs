@@ -4,7 +4,7 @@ use anyhow::Result;
 use clap::Args;
 use odradek_client::ClientConfig;
 use odradek_model::TopicName;
-use odradek_registry_server::{DEFAULT_GROUP, DEFAULT_TOPIC, Options};
+use odradek_registry_server::{AuditOutput, DEFAULT_GROUP, DEFAULT_TOPIC, Options};
 use odradek_service::{Endpoints, Server};
 use tokio::sync::watch;
 
@@ -83,6 +83,7 @@ impl Registry {
             topic: TopicName::new(DEFAULT_TOPIC)?,
             group: DEFAULT_GROUP.to_owned(),
             peers: None,
+            audit_output: AuditOutput::Log,
         };
         let sockets = bound.0.into_iter().map(|(_, socket)| socket).collect();
         Ok(Self { server: odradek_registry_server::start(Endpoints::plain(sockets), options)?, url, has_login })

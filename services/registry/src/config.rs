@@ -133,6 +133,11 @@ impl ConfigUpdate {
         self.changed.text("alias")
     }
 
+    /// The compatibility level that the update sets, if any.
+    pub fn level(&self) -> Option<Level> {
+        self.changed.level
+    }
+
     /// An estimate of its memory.
     pub fn memory_bytes(&self) -> usize {
         self.changed.memory_bytes()

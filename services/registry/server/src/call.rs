@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 //! One request of the API: its parameters, and the steps that many operations share.
 
+use std::net::IpAddr;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -47,6 +48,7 @@ pub(crate) fn text_response(body: impl Into<Bytes>) -> Response {
 #[derive(Clone)]
 pub(crate) struct Admission {
     pub(crate) permissions: Permissions,
+    pub(crate) address: IpAddr,
     pub(crate) limit_key: LimitKey,
     /// The name in the prefix `/contexts/NAME`, or empty.
     pub(crate) context: String,
@@ -74,7 +76,7 @@ impl FromRequest<Arc<Instance>> for Call {
         let (mut head, body) = request.into_parts();
         let path =
             RawPathParams::from_request_parts(&mut head, &()).await.map_err(|error| malformed(error.body_text()))?;
-        let Admission { permissions, limit_key, context, uri } =
+        let Admission { permissions, address, limit_key, context, uri } =
             head.extensions.remove().expect("each routed request is admitted");
         // An earlier layer has read the body within its limits.
         let body = axum::body::to_bytes(body, usize::MAX).await.map_err(|error| malformed(error.to_string()))?;
@@ -84,7 +86,7 @@ impl FromRequest<Arc<Instance>> for Call {
             instance: Arc::clone(instance),
             permissions,
             limit_key,
-            original: Original { method: head.method, path_and_query, headers: head.headers, body },
+            original: Original { address, method: head.method, path_and_query, headers: head.headers, body },
             context,
             path,
             query,

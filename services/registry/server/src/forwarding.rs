@@ -4,6 +4,7 @@
 //! Any account that may read the group can join it and claim any address. A request is therefore forwarded only if the
 //! elected leader has also announced the same address in the log.
 
+use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -21,6 +22,8 @@ use crate::log::Log;
 
 /// Marks a forwarded request, which is not forwarded again.
 pub(crate) const FORWARD_HEADER: &str = "x-forward";
+/// The address of the caller of a forwarded request. The leader cannot verify it.
+const CALLER_HEADER: &str = "odradek-caller-address";
 /// Clients with this header accept the fields that Confluent's version 8 has added.
 pub(crate) const NEW_FIELDS_HEADER: &str = "confluent-accept-unknown-properties";
 /// Longer than the leader waits for the brokers, so that its error reaches the caller.
@@ -28,10 +31,18 @@ const FORWARD_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// A request as the caller has sent it.
 pub(crate) struct Original {
+    pub(crate) address: IpAddr,
     pub(crate) method: Method,
     pub(crate) path_and_query: String,
     pub(crate) headers: HeaderMap,
     pub(crate) body: Bytes,
+}
+
+impl Original {
+    /// For whom the sender says that it has forwarded the request.
+    pub(crate) fn forwarded_for(&self) -> Option<IpAddr> {
+        self.headers.get(CALLER_HEADER)?.to_str().ok()?.parse().ok()
+    }
 }
 
 pub(crate) struct Forwarder {
@@ -85,6 +96,7 @@ impl Forwarder {
         }
         let url = format!("{leader}{}", without_dot_segment(&original.path_and_query));
         let mut request = Request::builder().method(&original.method).uri(url).header(FORWARD_HEADER, "true");
+        request = request.header(CALLER_HEADER, original.address.to_string());
         for name in [AUTHORIZATION.as_str(), NEW_FIELDS_HEADER] {
             if let Some(value) = original.headers.get(name) {
                 request = request.header(name, value);

@@ -7,16 +7,15 @@ use futures::future::BoxFuture;
 use odradek_service::{Limit, Size};
 use tokio::sync::{oneshot, watch};
 
+use crate::audit::Audit;
 use crate::brokers::Brokers;
 use crate::election::{self, Election};
 use crate::forwarding::Forwarder;
 use crate::log::{self, Log};
 use crate::options::Options;
 use crate::workers::Workers;
-use crate::writer::Writer;
+use crate::writer::{MAX_WRITES, Writer};
 
-/// Writes that wait for the writer: the length of its queue. Further ones wait here, where callers take turns.
-const MAX_WRITES: usize = 64;
 /// What all waiting requests keep besides their bodies: a parsed request and a command for each large body.
 const MAX_HELD_BYTES: usize = 32 << 20;
 /// Requests that visit all subjects, at the same time. Each takes up to 1 KB for a subject.
@@ -31,11 +30,12 @@ pub(crate) struct Instance {
     pub(crate) lists: Limit,
     pub(crate) forwarder: Forwarder,
     pub(crate) workers: Workers,
+    pub(crate) audit: Audit,
 }
 
 impl Instance {
     /// Starts the tasks. The returned future leaves the group.
-    pub(crate) fn start(options: &Options, workers: Workers) -> (Arc<Self>, BoxFuture<'static, ()>) {
+    pub(crate) fn start(options: &Options, workers: Workers, audit: Audit) -> (Arc<Self>, BoxFuture<'static, ()>) {
         let Options { cluster, topic, group, peers, .. } = options;
         let log = log::start(topic.clone(), cluster);
         let brokers = || Brokers::new(cluster.clone());
@@ -56,6 +56,7 @@ impl Instance {
         let writes = Limit::new("registry", "writes", Size::Count(MAX_WRITES));
         let held = Limit::new("registry", "waiting schemas", Size::Bytes(MAX_HELD_BYTES));
         let lists = Limit::new("registry", "lists", Size::Count(MAX_LISTS));
-        (Arc::new(Self { group: group.clone(), log, writer, writes, held, lists, forwarder, workers }), Box::pin(leave))
+        let instance = Self { group: group.clone(), log, writer, writes, held, lists, forwarder, workers, audit };
+        (Arc::new(instance), Box::pin(leave))
     }
 }

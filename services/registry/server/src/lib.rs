@@ -7,12 +7,14 @@
 //! Each instance replays the topic that stores the schemas (`log`), and answers reads from memory (`api`). The
 //! instances join a group to elect a leader (`election`). Only the leader writes to the topic (`writer`), and the other
 //! instances forward their writes to it (`forwarding`). Schemas are parsed and compared on dedicated threads
-//! (`workers`). The brokers decide what each caller may do (`permissions`).
+//! (`workers`). The brokers decide what each caller may do (`permissions`), and the leader logs who has changed
+//! what (`audit`).
 //!
 //! This crate reaches the brokers only through Kafka's protocol. It must not depend on files, on a command line, or on
 //! Kubernetes.
 
 mod api;
+mod audit;
 mod brokers;
 mod call;
 mod election;
@@ -30,5 +32,5 @@ mod workers;
 mod writer;
 
 pub use odradek_registry::TOPIC as DEFAULT_TOPIC;
-pub use options::{DEFAULT_GROUP, Options, Peers};
+pub use options::{AuditOutput, DEFAULT_GROUP, Options, Peers};
 pub use server::start;

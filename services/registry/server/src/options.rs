@@ -27,6 +27,17 @@ pub struct Options {
     /// `None` for the only instance. That one has no group, connects to the brokers with its first request, and creates
     /// the topic with its first write.
     pub peers: Option<Peers>,
+    /// Where the instance records the changes that it makes.
+    pub audit_output: AuditOutput,
+}
+
+/// Where the lines of the audit log go.
+#[derive(Clone, Copy, Debug)]
+pub enum AuditOutput {
+    /// The standard output, as at a broker.
+    StandardOutput,
+    /// The log, at the level `info`. This is for a process whose standard output has another use.
+    Log,
 }
 
 /// How the instances reach each other.

@@ -20,6 +20,7 @@ use odradek_service::{
 };
 use tower::ServiceExt as _;
 
+use crate::audit::Audit;
 use crate::call::Admission;
 use crate::error::{ApiError, MEDIA_TYPE};
 use crate::instance::Instance;
@@ -48,8 +49,9 @@ pub fn start(endpoints: Endpoints, options: Options) -> Result<Server, StartErro
     }
     let guard = Guard::new(&endpoints, options.public_urls.clone());
     let workers = Workers::start().map_err(StartError::Io)?;
+    let audit = Audit::start(options.audit_output).map_err(StartError::Io)?;
     Server::start(SETTINGS, endpoints, move |_| {
-        let (instance, shutdown) = Instance::start(&options, workers);
+        let (instance, shutdown) = Instance::start(&options, workers, audit);
         let (log, metrics, is_lazy) =
             (Arc::clone(&instance.log), metrics::registry(&instance), options.peers.is_none());
         let readiness = Box::new(move || {
@@ -123,7 +125,8 @@ impl Frontend {
         let (context, path) = split_context(uri.path(), request.method());
         *request.uri_mut() =
             path.parse().map_err(|_| Refusal::new(StatusCode::BAD_REQUEST, "the path is malformed"))?;
-        let admission = Admission { permissions: Permissions(caller), limit_key: limit_key.clone(), context, uri };
+        let (permissions, address) = (Permissions(caller), peer.address);
+        let admission = Admission { permissions, address, limit_key: limit_key.clone(), context, uri };
         request.extensions_mut().insert(admission);
         let Ok(response) = self.routes.clone().oneshot(request).await;
         count_response(&self.responses, &limit_key, response).await

@@ -20,6 +20,8 @@ use crate::brokers::{Brokers, REQUEST_TIMEOUT, RETRY_BACKOFF, within};
 use crate::election::Elected;
 use crate::log::{ACCOUNT_HEADER, LEADER_HEADER, Log};
 
+/// Writes that wait for the writer: the length of its queue. Further ones wait at a limit, where callers take turns.
+pub(crate) const MAX_WRITES: usize = 64;
 /// Time for a request that waits for the election of a partition leader, or for the creation of a topic.
 const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(10);
 /// InitProducerId needs a valid value, although the leader has no transactions. This is Kafka's default.

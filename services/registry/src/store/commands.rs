@@ -49,6 +49,21 @@ pub enum Command {
 }
 
 impl Command {
+    /// The subject or the context that it changes.
+    pub fn subject(&self) -> &Subject {
+        match self {
+            Self::Register(new) => &new.subject,
+            Self::DeleteVersion { subject, .. }
+            | Self::DeleteSubject { subject, .. }
+            | Self::SetConfig { subject, .. }
+            | Self::DeleteConfig { subject }
+            | Self::SetMode { subject, .. }
+            | Self::ClearMode { subject }
+            | Self::DeleteMode { subject, .. }
+            | Self::DeleteContext { context: subject } => subject,
+        }
+    }
+
     /// An estimate of its memory, which can be far more than its request: a version inherits from the store.
     pub fn memory_bytes(&self) -> usize {
         match self {

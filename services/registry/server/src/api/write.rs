@@ -7,9 +7,11 @@ use std::time::Duration;
 use axum::response::{IntoResponse as _, Response};
 use odradek_model::Account;
 use odradek_registry::{Command, ErrorCode, Reply, Version};
+use odradek_service::Caller;
 use serde_json::json;
 use tokio::time::{Instant, sleep};
 
+use crate::audit::Author;
 use crate::brokers::RETRY_BACKOFF;
 use crate::call::{Call, Outcome, respond, text_response};
 use crate::error::ApiError;
@@ -33,6 +35,11 @@ pub(super) async fn registered(call: &Call, version: &Version) -> Outcome {
     respond(call.describe(&call.instance.log.snapshot(), version).await?)
 }
 
+fn author(call: &Call) -> Author<'_> {
+    let user = call.permissions.0.as_ref().and_then(Caller::account);
+    Author { user, address: call.original.address, forwarded_for: call.original.forwarded_for() }
+}
+
 /// The attempts of one request to write.
 pub(super) struct Attempts<'a> {
     call: &'a Call,
@@ -54,7 +61,10 @@ impl<'a> Attempts<'a> {
         let turn = Arc::new(instance.writes.acquire(&call.limit_key, 1, LEADER_TIMEOUT).await?);
         loop {
             let error = if is_forwarded || instance.forwarder.is_elected() {
-                match instance.writer.submit(command.clone(), self.account.clone(), Arc::clone(&turn)).await {
+                let change = instance.audit.begin(&command, author(call)).await?;
+                let outcome = instance.writer.submit(command.clone(), self.account.clone(), Arc::clone(&turn)).await;
+                change.finish(&outcome);
+                match outcome {
                     Ok(Reply::Registered(version)) => return registered(call, &version).await.map(Some),
                     Ok(Reply::Done(body)) => return respond(body).map(Some),
                     Ok(Reply::Stale) => return Ok(None),
