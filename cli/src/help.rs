@@ -22,6 +22,7 @@ const GROUPS: [(&str, &[&str]); 5] = [
             "transaction",
             "user",
             "acl",
+            "audit",
             "volume",
             "tiered-storage",
             "backup",

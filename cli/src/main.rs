@@ -9,6 +9,7 @@ mod acl;
 #[cfg(feature = "jemalloc")]
 #[path = "../../broker/src/allocator.rs"]
 mod allocator;
+mod audit;
 mod backup;
 mod broker;
 mod client;
@@ -95,6 +96,8 @@ enum Command {
     User(user::Arguments),
     /// List, create and delete access control lists (ACLs), and show what they allow.
     Acl(acl::Arguments),
+    /// Show who has changed, read or written what.
+    Audit(audit::Arguments),
     /// Check the data directory of a broker.
     Volume(volume::Arguments),
     /// Check a bucket, show the state of tiered storage, and end a bucket conflict.
@@ -155,6 +158,7 @@ fn run(arguments: Arguments) -> anyhow::Result<ExitCode> {
         Command::Transaction(arguments) => runtime()?.block_on(transaction::run(arguments)),
         Command::User(arguments) => runtime()?.block_on(user::run(arguments)),
         Command::Acl(arguments) => runtime()?.block_on(acl::run(arguments)),
+        Command::Audit(arguments) => runtime()?.block_on(audit::run(arguments)),
         Command::Volume(arguments) => volume::run(arguments),
         Command::TieredStorage(arguments) => runtime()?.block_on(tiered_storage::run(arguments)),
         Command::Backup(arguments) => runtime()?.block_on(backup::run(arguments)),

@@ -4,7 +4,7 @@
 import assert from "node:assert/strict";
 import { openPage } from "./harness/browser.js";
 import { callApi, changesOf, prepareChanges, submitForm } from "./harness/changes.js";
-import { check, isShort } from "./harness/check.js";
+import { check, isApacheKafka, isShort } from "./harness/check.js";
 import { connect, kafkajs } from "./harness/client.js";
 import { startCluster } from "./harness/cluster.js";
 import { serve } from "./harness/programs.js";
@@ -89,6 +89,7 @@ function lists(client, records) {
     place("list of clients", [BREAKS_OUT], "/clients"),
     place("users and ACLs", HOSTILE, "/users"),
     place("rights of a user", HOSTILE, "/user?name=plain"),
+    ...(isApacheKafka ? [] : [place("audit log", [BREAKS_OUT], "/audit?type=commit")]),
     // The start page has the groups that lag in the last sample, which can take 30 s.
     ...(isShort ? [] : [{ name: "start page", texts: [BREAKS_OUT], visit: startPage }]),
   ];
@@ -214,7 +215,7 @@ async function stateOf({ client, url }, name) {
 }
 
 check("hostile records, names and origins", async ({ browser, step }) => {
-  const cluster = await startCluster({ hasConsole: true, resources: [] });
+  const cluster = await startCluster({ hasConsole: true, hasAudit: true, resources: [] });
   const { client, url } = cluster;
   await prepareChanges(client, "victim");
   const everyList = lists(client, await prepare(cluster));

@@ -32,7 +32,7 @@ fn pages_and_history_have_only_what_the_visitor_may_describe() {
     let folder = tempfile::tempdir().unwrap();
     let file = folder.path().join("all.yaml");
     std::fs::write(&file, manifest(1, RESOURCES)).unwrap();
-    let dev = Dev::start(&["--file", file.to_str().unwrap(), "--no-console", ONE_OFFSETS_PARTITION]);
+    let dev = Dev::start(&["--file", file.to_str().unwrap(), "--no-console", "--audit", ONE_OFFSETS_PARTITION]);
     let path = |user: &str, key: &str| Path::new(dev.ready["users"][user].as_str().unwrap()).join(key);
     let config = path("admin", "client.properties");
     for (line, input) in [
@@ -79,6 +79,8 @@ fn pages_and_history_have_only_what_the_visitor_may_describe() {
         ("/traffic", "Load of broker 0", "needs the Describe permission on the cluster"),
         ("/backup", "No deleted topics", "needs the Describe permission on the cluster"),
         ("/brokers/0", "secret-topic", "orders"),
+        ("/topics/orders/settings", "href=\"/audit?topic=orders\"", "ACLs"),
+        ("/audit", "secret-topic", "may not read the audit log"),
     ] {
         assert!(console.get(url, &admin).body.contains(only_for_admin), "{url}");
         let page = console.get(url, &shop).body;

@@ -10,7 +10,7 @@ use crate::terminal::{PROGRAMS, Terminal};
 use crate::{ONE_OFFSETS_PARTITION, assert_has};
 
 /// In an order in which no example deletes what a later one needs.
-const CLIENT_COMMANDS: [&str; 20] = [
+const CLIENT_COMMANDS: [&str; 21] = [
     "health",
     "top",
     "broker",
@@ -26,6 +26,7 @@ const CLIENT_COMMANDS: [&str; 20] = [
     "tiered-storage",
     "user",
     "acl",
+    "audit",
     "console",
     "schema",
     "registry",
@@ -106,6 +107,7 @@ fn each_example_belongs_to_a_test() {
 fn the_examples_for_clients_run() -> Result<()> {
     let dev = Dev::start(&[
         "--brokers=3",
+        "--audit",
         ONE_OFFSETS_PARTITION,
         "--set=share.coordinator.state.topic.num.partitions=1",
         "--set=group.initial.rebalance.delay.ms=0",

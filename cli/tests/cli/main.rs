@@ -2,6 +2,7 @@
 //! Tests of the program `odradek`. Commands that talk to a cluster run against real brokers of `odradek dev`.
 #![allow(clippy::unwrap_used, reason = "tests may panic")]
 mod access;
+mod audit;
 mod backup;
 mod brokers;
 mod clients;
@@ -262,6 +263,7 @@ fn every_command_has_examples_and_completions() {
         &["acl", "access"],
         &["acl", "create"],
         &["acl", "delete"],
+        &["audit"],
         &["tiered-storage"],
         &["tiered-storage", "check"],
         &["tiered-storage", "status"],

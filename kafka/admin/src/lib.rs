@@ -12,6 +12,7 @@
 
 pub mod access;
 pub mod acl;
+pub mod audit;
 pub mod backup;
 mod byte_size;
 mod command;

@@ -20,6 +20,7 @@ pub(crate) enum Section {
     Traffic,
     Backup,
     Users,
+    Audit,
     /// A page of no section, such as an error.
     Other,
     /// A narrow page without navigation.
@@ -27,7 +28,7 @@ pub(crate) enum Section {
 }
 
 /// Section, label, URL, and the key that opens it after `g`.
-const NAVIGATION: [(Section, &str, &str, &str); 10] = [
+const NAVIGATION: [(Section, &str, &str, &str); 11] = [
     (Section::Health, "Health", "/", "h"),
     (Section::Topics, "Topics", "/topics", "t"),
     (Section::Schemas, "Schemas", "/schemas", "s"),
@@ -38,12 +39,14 @@ const NAVIGATION: [(Section, &str, &str, &str); 10] = [
     (Section::Traffic, "Traffic", "/traffic", "r"),
     (Section::Backup, "Backup", urls::BACKUP, "a"),
     (Section::Users, "Users", "/users", "u"),
+    (Section::Audit, "Audit", urls::AUDIT, "d"),
 ];
 
-fn navigation(options: &Options) -> impl Iterator<Item = (Section, &str, &str, &str)> {
-    NAVIGATION.into_iter().filter(|(section, ..)| match section {
+fn navigation(options: &Options, has_audit_log: bool) -> impl Iterator<Item = (Section, &str, &str, &str)> {
+    NAVIGATION.into_iter().filter(move |(section, ..)| match section {
         Section::Schemas => options.registry.is_some(),
         Section::Connectors => options.platform.as_ref().is_some_and(|platform| platform.connectors().is_some()),
+        Section::Audit => has_audit_log,
         _ => true,
     })
 }
@@ -70,6 +73,7 @@ pub(crate) struct Page {
     topic: Option<(String, TopicTab)>,
     subtitle: Option<Markup>,
     actions: Option<Markup>,
+    has_audit_log: bool,
     scripts: Vec<&'static str>,
     head: Markup,
     body: Markup,
@@ -85,6 +89,7 @@ impl Page {
             topic: None,
             subtitle: None,
             actions: None,
+            has_audit_log: section == Section::Audit,
             scripts: Vec::new(),
             head: Markup::default(),
             body: Markup::default(),
@@ -133,6 +138,11 @@ impl Page {
         Self { body, ..self }
     }
 
+    /// Adds the links to the audit log.
+    pub(crate) fn link_audit_log(&mut self) {
+        self.has_audit_log = true;
+    }
+
     /// The whole document.
     pub(crate) fn render(&self, options: &Options, viewer: &Viewer) -> Markup {
         let tab = self.topic.as_ref().map(|(_, tab)| format!("{tab:?} · ")).unwrap_or_default();
@@ -160,7 +170,7 @@ impl Page {
                         (self.body)
                         div #announcer.unseen role="status" {}
                     }
-                    (keys_dialog(options))
+                    (keys_dialog(options, self.has_audit_log))
                 }
             }
         }
@@ -173,7 +183,7 @@ impl Page {
                 a.brand href="/" { img src=(assets::url("icon.svg")) alt="" width="22" height="22"; "Odradek" }
                 @if self.section != Section::Login {
                     nav.tabs aria-label="Sections" {
-                        @for (section, label, url, key) in navigation(options) {
+                        @for (section, label, url, key) in navigation(options, self.has_audit_log) {
                             a href=(url) data-key=(key) aria-current=[(section == self.section).then_some("true")] {
                                 (label)
                             }
@@ -213,7 +223,9 @@ impl Page {
                         @if let Some(actions) = &self.actions { (actions) }
                     }
                 }
-                @if let Some((name, current)) = &self.topic { (topic_tabs(name, *current, options)) }
+                @if let Some((name, current)) = &self.topic {
+                    (topic_tabs(name, *current, options, self.has_audit_log))
+                }
             }
         }
     }
@@ -228,7 +240,7 @@ impl IntoResponse for Page {
     }
 }
 
-fn topic_tabs(name: &str, current: TopicTab, options: &Options) -> Markup {
+fn topic_tabs(name: &str, current: TopicTab, options: &Options, has_audit_log: bool) -> Markup {
     let tabs = [
         (TopicTab::Records, "Records", urls::topic(name)),
         (TopicTab::Partitions, "Partitions", urls::topic_page(name, "partitions")),
@@ -243,11 +255,12 @@ fn topic_tabs(name: &str, current: TopicTab, options: &Options) -> Markup {
                     a href=(url) aria-current=[(tab == current).then_some("page")] { (label) }
                 }
             }
+            @if has_audit_log { a href=(urls::with_query(urls::AUDIT, &[("topic", name)])) { "Audit" } }
         }
     }
 }
 
-fn keys_dialog(options: &Options) -> Markup {
+fn keys_dialog(options: &Options, has_audit_log: bool) -> Markup {
     html! {
         dialog #keys aria-labelledby="keys-title" {
             form.stack method="dialog" {
@@ -256,7 +269,9 @@ fn keys_dialog(options: &Options) -> Markup {
                     dt { kbd { "/" } } dd { "Search" }
                     dt { kbd { "j" } " " kbd { "k" } } dd { "Next and previous row" }
                     dt { kbd { "Esc" } } dd { "Close the record" }
-                    @for (_, label, _, key) in navigation(options) { dt { kbd { "g" } " then " kbd { (key) } } dd { (label) } }
+                    @for (_, label, _, key) in navigation(options, has_audit_log) {
+                        dt { kbd { "g" } " then " kbd { (key) } } dd { (label) }
+                    }
                     dt { kbd { "?" } } dd { "This list" }
                 }
                 label.check { input #use-keys type="checkbox" checked; span { "Use these shortcuts" } }

@@ -6,6 +6,7 @@
 //! are never logged.
 
 mod api;
+mod audit;
 mod buffer;
 mod content;
 mod dead_letters;
@@ -19,6 +20,7 @@ mod worker;
 use odradek_admin::records::{Copied, CopyRequest, Record, WriteRequest, WrittenRecord};
 
 use crate::routes::{Operation, Routes};
+pub(crate) use audit::has_audit_log;
 use selection::Selection;
 
 pub(crate) fn register(routes: &mut Routes) {
@@ -32,6 +34,7 @@ pub(crate) fn register(routes: &mut Routes) {
     routes.form("/topics/{name}/copy", forms::show_copy, forms::submit_copy);
     routes.change("/topics/{name}/copy/preview", forms::preview_copy);
     dead_letters::register(routes);
+    audit::register(routes);
 
     let summary = "Searches the records of a topic. Without `filter` and `from`, lists the newest ones.";
     let search = Operation::get("/topics/{name}/records", "searchRecords", summary);

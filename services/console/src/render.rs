@@ -17,6 +17,7 @@ use crate::confirmation::{Confirmation, Waiting};
 use crate::html::{Tone, message, notice};
 use crate::layout::{Page, Section, Viewer};
 use crate::problem::Problem;
+use crate::records::has_audit_log;
 use crate::routes::API;
 use crate::state::Console;
 
@@ -31,12 +32,19 @@ const MAX_REJECTION: usize = 4096;
 #[derive(Clone)]
 struct Account(String);
 
-/// Passes the account from the login, which runs inside of [`render`], to the header of the page.
-pub(crate) async fn note_account(request: Request, next: Next) -> Response {
-    let account = request.extensions().get::<Caller>().and_then(Caller::display_name).map(str::to_owned);
+/// Passes the account from the login, which runs inside of [`render`], to the header of the page. Also adds the links that
+/// depend on the account.
+pub(crate) async fn note_account(State(console): State<Console>, request: Request, next: Next) -> Response {
+    let caller = request.extensions().get::<Caller>().cloned();
     let mut response = next.run(request).await;
-    if let Some(account) = account {
-        response.extensions_mut().insert(Account(account));
+    let Some(caller) = caller else { return response };
+    if let Some(account) = caller.display_name() {
+        response.extensions_mut().insert(Account(account.to_owned()));
+    }
+    if let Some(page) = response.extensions_mut().get_mut::<Page>()
+        && has_audit_log(&console, &caller).await
+    {
+        page.link_audit_log();
     }
     response
 }

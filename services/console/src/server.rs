@@ -73,7 +73,7 @@ fn router(console: &Console, login: &Login, own_account: Option<watch::Receiver<
     let bodies = Arc::new(Limit::new(SERVICE, "large requests", Size::Bytes(MAX_BODIES)));
     let read_up_to = |max_bytes| from_fn_with_state(BodyLimit { max_bytes, limit: Arc::clone(&bodies) }, read_body);
     login
-        .protect(routes.layer(read_up_to(MAX_BODY)).layer(from_fn(render::note_account)))
+        .protect(routes.layer(read_up_to(MAX_BODY)).layer(from_fn_with_state(console.clone(), render::note_account)))
         .merge(login.routes().layer(read_up_to(MAX_HEAD)))
         .layer(from_fn(name_visitor))
         .route(assets::PATH, get(assets::serve))

@@ -2,6 +2,7 @@
 //! URLs of the pages. Names are untrusted text, so each is percent-encoded.
 use std::fmt::{Display, Write as _};
 
+pub(crate) const AUDIT: &str = "/audit";
 pub(crate) const BACKUP: &str = "/backup";
 
 /// Encodes all but the unreserved characters of RFC 3986. A name that can be `.` or `..` belongs in the query: browsers

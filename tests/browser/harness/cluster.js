@@ -21,9 +21,9 @@ const odradek = process.env.ODRADEK_BIN;
  * - With `hasConsole`, `url` is a console that allows changes: the one of `odradek dev`, or one for Apache Kafka.
  * - With `hasDemo`, the shop of `odradek dev --demo` runs.
  */
-export async function startCluster({ oauth, resources, settings = {}, hasConsole = false, hasDemo = false } = {}) {
+export async function startCluster({ oauth, resources, settings = {}, hasConsole, hasDemo, hasAudit } = {}) {
   settings = { "offsets.topic.num.partitions": 3, ...settings };
-  const options = { oauth, resources, hasConsole, hasDemo, settings };
+  const options = { oauth, resources, hasConsole, hasDemo, hasAudit, settings };
   const cluster = isApacheKafka ? { listeners: await startApacheKafka(options) } : await startDev(options);
   cluster.client = await connect(cluster.listeners.open);
   await eventually(async () => assert.equal((await cluster.client.admin.describeCluster()).brokers.length, 3));
@@ -42,11 +42,12 @@ function clusterResource(oauth) {
   return { apiVersion: "odradek.dev/v1alpha1", kind: "Cluster", metadata: { name: "checks" }, spec };
 }
 
-async function startDev({ oauth, resources, settings, hasConsole, hasDemo }) {
+async function startDev({ oauth, resources, settings, hasConsole, hasDemo, hasAudit }) {
   const args = ["dev", "--brokers=3", "--racks=a,b,c", "--listen=127.0.0.1:0", "--output=json"];
   args.push(hasConsole ? "--console-port=0" : "--no-console");
   args.push(...Object.entries(settings).map(([name, value]) => `--set=${name}=${value}`));
   if (hasDemo) args.push("--demo");
+  if (hasAudit) args.push("--audit");
   if (oauth || resources) {
     const file = join(scratch, "resources.yaml");
     const documents = [clusterResource(oauth), ...(resources ?? [])];
