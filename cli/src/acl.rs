@@ -1,5 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 //! `odradek acl`: lists, creates and deletes access control lists, and shows what they allow.
+pub(crate) mod why;
+
 use std::process::ExitCode;
 
 use anyhow::bail;
@@ -73,12 +75,15 @@ enum Command {
     #[command(after_help = ACCESS_EXAMPLES)]
     #[command(group = ArgGroup::new("question").required(true).args(RESOURCES).arg("principal"))]
     Access {
-        /// The account.
+        /// The account, or Group:NAME.
         #[arg(long, value_name = "User:NAME")]
         principal: Option<Principal>,
         #[command(flatten)]
         resource: Resource,
     },
+    /// Say whether an operation is allowed, and which ACL decides or is missing.
+    #[command(after_help = why::EXAMPLES)]
+    Why(why::Arguments),
     /// Create an ACL for each operation.
     #[command(after_help = CREATE_EXAMPLES)]
     Create(Rules),
@@ -135,7 +140,7 @@ impl Resource {
 #[derive(Debug, Args)]
 #[command(group = ArgGroup::new("resources").required(true).args(RESOURCES))]
 struct Rules {
-    /// The account; User:* for all.
+    /// The account; User:* for all, or Group:NAME for the accounts whose tokens list that group.
     #[arg(long, value_name = "User:NAME")]
     principal: String,
     /// Read, Write, Create, Delete, Alter, Describe, DescribeConfigs, AlterConfigs, any other Kafka operation, or All.
@@ -193,6 +198,7 @@ pub(crate) async fn run(arguments: Arguments) -> anyhow::Result<ExitCode> {
             };
             output::print_result(output, &entries, |entries| access_table(entries))?;
         }
+        Command::Why(question) => return why::run(&mut client, output, question).await,
         Command::Create(rules) => {
             let acls = rules.acls();
             if rules.dry_run {

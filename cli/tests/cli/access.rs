@@ -134,7 +134,55 @@ fn the_brokers_allow_what_the_acls_are_shown_to_allow() {
 
 #[test]
 fn a_cluster_without_an_authorizer_says_so() {
-    assert!(Dev::start(&[]).error(&["acl", "list"]).contains("no authorizer"));
+    let dev = Dev::start(&[]);
+    assert!(dev.error(&["acl", "list"]).contains("no authorizer"));
+    assert!(dev.ok(&["acl", "why", "--operation", "read", "--topic", "t"]).contains("no authorizer"));
+}
+
+#[test]
+fn why_names_the_deciding_acl_and_claims_only_what_it_knows() {
+    let dev = secured_cluster();
+    let (admin, alice) = (Account::new(&dev, "admin", "secret"), Account::new(&dev, "alice", "word"));
+    admin.ok("user create alice", "word");
+    let why = |account: &Account<'_>, question: &str, start: &str| {
+        let output = account.run(&format!("acl why --operation {question}"), "");
+        let text = String::from_utf8_lossy(&output.stdout).into_owned();
+        let code = i32::from(!start.starts_with("Allowed"));
+        assert!(text.starts_with(start) && output.status.code() == Some(code), "{question}: {output:?}");
+        text
+    };
+    admin.ok("acl create --principal Group:payments --operation all --topic pay. --prefixed", "");
+    assert_eq!(admin.json("acl access --principal Group:payments")[0]["allowed"][0], "Read");
+    assert_eq!(
+        why(&admin, "delete --topic pay.old --team payments", "Allowed"),
+        "Allowed: Group:payments has All on topics that begin with \"pay.\".\n"
+    );
+    let text = why(&admin, "read --topic pay.old --principal User:alice", "Denied: no ACL allows User:alice Read");
+    assert!(text.contains("\n  Group:payments has All") && text.contains("super.users"), "{text}");
+    admin.ok(text.lines().find_map(|line| line.strip_prefix("  odradek ")).unwrap(), "");
+    why(&admin, "read --topic pay.old --principal User:alice", "Allowed: User:alice has Read on the topic");
+    assert!(why(&admin, "read --topic pay.old", "Allowed: the broker says so").contains("super user"));
+
+    // Without Describe on the cluster, only the broker can answer.
+    let text = why(&alice, "write --topic pay.old", "Denied: the broker says so");
+    assert!(text.contains("You are User:alice.") && text.contains("allows you Read, Describe on"), "{text}");
+    why(&alice, "read --topic pay.old", "Allowed: the broker says so");
+    why(&alice, "write --transactional-id t", "Unknown");
+    why(&alice, "alter-configs --cluster", "Unknown");
+    why(&alice, "describe --group g", "Denied");
+    let other = "acl why --operation read --topic pay.old --team payments";
+    assert!(alice.error(other, "", 1).contains("CLUSTER_AUTHORIZATION_FAILED"));
+
+    admin.ok("acl create --principal User:alice --operation describe,create --cluster", "");
+    admin.ok("acl create --principal User:alice --operation read --topic pay.old --deny --host 127.0.0.0/8", "");
+    why(&alice, "create --topic new", "Allowed: User:alice has Create on the cluster.");
+    why(&alice, "read --topic pay.old", "Denied: the broker says so for your address");
+    why(&admin, "read --topic pay.old --principal User:alice", "Unknown");
+    why(&admin, "read --topic pay.old --principal User:alice --host 127.0.0.1", "Denied: User:alice is denied Read");
+    let explanation = alice.json("acl why --operation describe --topic pay.old");
+    assert_eq!((&explanation["confirmed"], &explanation["reason"]["acl"]["operation"]), (&json!(true), &json!("Read")));
+    admin.error("acl why --operation all --topic t", "", 2);
+    admin.ok("acl delete --principal Group:payments --operation all --topic pay. --prefixed --yes", "");
 }
 
 #[test]

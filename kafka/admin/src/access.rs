@@ -7,11 +7,13 @@
 //! Two broker settings grant access that the list of ACLs does not show: `super.users` may do everything, and with
 //! `allow.everyone.if.no.acl.found` every account may use a resource that has no ACLs.
 
+pub mod why;
+
 use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr};
 
 use odradek_model::Principal;
-use odradek_security::acl::{AclIndex, Action, AuthorizerSettings, CLUSTER_NAME};
+use odradek_security::acl::{AclIndex, Action, AuthorizerSettings, CLUSTER_NAME, GROUP_KIND};
 use schemars::JsonSchema;
 use serde::Serialize;
 
@@ -87,6 +89,7 @@ fn decide(acls: &[&Acl], principal: &str, resources: Resources<'_>) -> Vec<Acces
     let Ok(parsed) = principal.parse::<Principal>() else { return Vec::new() };
     let acls: Vec<&Acl> = acls.iter().copied().filter(|acl| is_for(acl, principal) && covers(acl, resources)).collect();
     let hosts: BTreeSet<&str> = acls.iter().map(|acl| acl.host.as_str()).collect();
+    let groups = if parsed.kind == GROUP_KIND { std::slice::from_ref(&parsed.name) } else { &[] };
     let access = |host: &str| {
         // A host name matches no client.
         let (address, bits) = if host == WILDCARD { (IpAddr::V4(Ipv4Addr::UNSPECIFIED), 0) } else { network(host)? };
@@ -110,8 +113,7 @@ fn decide(acls: &[&Acl], principal: &str, resources: Resources<'_>) -> Vec<Acces
         }
         let allows = |acls: &AclIndex, operation: &Operation| {
             let (operation, resource) = (operation.rule(), resource_type.rule());
-            let action =
-                Action { principal: &parsed, groups: &[], host: address, operation, resource, name: CLUSTER_NAME };
+            let action = Action { principal: &parsed, groups, host: address, operation, resource, name: CLUSTER_NAME };
             AuthorizerSettings::default().allows(acls, &action)
         };
         let operations = || resource_type.operations().into_iter();
@@ -190,6 +192,13 @@ mod tests {
                 "User:b orders * [Read, Describe] [Write]",
             ]
         );
+    }
+
+    #[test]
+    fn a_group_has_the_access_of_its_members() {
+        let mut acls = acls(&["allow a read orders *", "deny * write orders *"]);
+        "Group:payments".clone_into(&mut acls[0].principal);
+        assert_eq!(lines(&of_principal(&acls, "Group:payments")), ["Group:payments orders * [Read, Describe] [Write]"]);
     }
 
     #[test]
