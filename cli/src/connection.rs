@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 //! Options of all commands that talk to a cluster.
 mod command_config;
+pub(crate) mod device_flow;
 mod files;
 mod jaas;
 mod login;
@@ -9,6 +10,7 @@ mod properties;
 pub(crate) mod registry;
 mod registry_settings;
 pub(crate) mod retry;
+mod stored_login;
 mod stores;
 
 use std::ffi::OsString;
@@ -18,12 +20,13 @@ use std::time::Duration;
 
 use anyhow::Result;
 use clap::Args;
-use odradek_client::{Client, ClientConfig};
+use odradek_client::{Client, ClientConfig, TokenSource as _};
 use tokio::sync::watch;
 
 use crate::output::UsageError;
 use command_config::CommandConfig;
 pub(crate) use files::Files;
+use stored_login::StoredLogin;
 pub(crate) use stores::system_tls;
 
 /// Environment variable with the addresses of the brokers. `odradek dev --exec` sets it for its command.
@@ -76,7 +79,21 @@ pub(crate) struct ClusterOptions {
 impl ClusterOptions {
     pub(crate) async fn connect(&self) -> Result<Client> {
         let limit = self.connect_timeout.map_or(retry::CONNECT_TIMEOUT, |ms| Duration::from_millis(ms.unsigned_abs()));
+        // The error of a connection would advise checking settings that a login does not have.
+        if let Some(login) = self.file()?.and_then(|file| file.login.as_ref()) {
+            login.token().await?;
+        }
         Ok(retry::connect(self.config()?, limit).await?)
+    }
+
+    /// Where the tokens of `odradek login` for this cluster are stored.
+    pub(crate) fn stored_login(&self) -> Result<&StoredLogin> {
+        self.file()?.and_then(|file| file.login.as_ref()).ok_or_else(|| {
+            let issuer = stored_login::ISSUER;
+            let message =
+                format!("choose a --profile or --command-config that sets {issuer}; see `odradek login --help`");
+            UsageError(message).into()
+        })
     }
 
     /// The addresses and the security settings.
@@ -138,6 +155,9 @@ impl ClusterOptions {
         if let (Some(path), None) = (self.path(), self.file.get()) {
             let _ = self.file.set(CommandConfig::read(path)?);
         }
+        if let Some(file) = self.file.get() {
+            file.check_addresses(&self.bootstrap_server)?;
+        }
         Ok(self.file.get())
     }
 }
@@ -160,7 +180,14 @@ pub(crate) fn command_first(mut words: Vec<OsString>) -> Vec<OsString> {
 
 /// Reads a file as that of `--command-config`.
 pub(crate) fn read_config(path: &Path) -> Result<ClientConfig> {
-    Ok(with_addresses(Some(&CommandConfig::read(path)?), &[]))
+    read_config_for(path, &[])
+}
+
+/// As [`read_config`], with `addresses` in place of the file's own.
+pub(crate) fn read_config_for(path: &Path, addresses: &[String]) -> Result<ClientConfig> {
+    let file = CommandConfig::read(path)?;
+    file.check_addresses(addresses)?;
+    Ok(with_addresses(Some(&file), addresses))
 }
 
 /// As [`read_config`], with a new value whenever the files change. Needs a runtime.

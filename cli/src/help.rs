@@ -7,7 +7,7 @@ use clap::Command;
 const WIDTH: usize = 100;
 const START: &str = "{about-with-newline}\n{usage-heading} {usage}\n\n";
 /// The last group has all commands that no other one names.
-const GROUPS: [(&str, &[&str]); 5] = [
+const GROUPS: [(&str, &[&str]); 6] = [
     ("Run", &["dev", "console", "registry", "rest-proxy"]),
     ("Records", &["produce", "consume", "copy", "queue", "schema"]),
     (
@@ -28,6 +28,7 @@ const GROUPS: [(&str, &[&str]); 5] = [
             "backup",
         ],
     ),
+    ("Your account", &["login", "token", "logout"]),
     ("Kubernetes", &["status", "restart", "rebalance", "pause", "resume", "connector", "client-files", "convert"]),
     ("Other", &[]),
 ];

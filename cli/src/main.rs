@@ -28,6 +28,7 @@ mod group;
 mod health;
 mod help;
 mod kubectl;
+mod login;
 mod manifest_files;
 mod next_steps;
 mod output;
@@ -96,6 +97,8 @@ enum Command {
     User(user::Arguments),
     /// List, create and delete access control lists (ACLs), and show what they allow.
     Acl(acl::Arguments),
+    #[command(flatten)]
+    Login(login::Command),
     /// Show who has changed, read or written what.
     Audit(audit::Arguments),
     /// Check the data directory of a broker.
@@ -158,6 +161,7 @@ fn run(arguments: Arguments) -> anyhow::Result<ExitCode> {
         Command::Transaction(arguments) => runtime()?.block_on(transaction::run(arguments)),
         Command::User(arguments) => runtime()?.block_on(user::run(arguments)),
         Command::Acl(arguments) => runtime()?.block_on(acl::run(arguments)),
+        Command::Login(command) => runtime()?.block_on(login::run(command)),
         Command::Audit(arguments) => runtime()?.block_on(audit::run(arguments)),
         Command::Volume(arguments) => volume::run(arguments),
         Command::TieredStorage(arguments) => runtime()?.block_on(tiered_storage::run(arguments)),

@@ -3,14 +3,17 @@
 //! are ignored.
 use std::fmt;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use anyhow::{Context as _, Result, anyhow, bail, ensure};
-use odradek_client::ClientConfig;
+use odradek_client::{ClientConfig, Sasl};
 
 use super::files::Files;
 use super::properties::Properties;
 use super::registry_settings::RegistrySettings;
-use super::{login, parse_address, stores};
+use super::stored_login::StoredLogin;
+use super::{BOOTSTRAP_VARIABLE, login, parse_address, stores};
+use crate::output::UsageError;
 
 /// Settings of librdkafka that Java's client does not have.
 const LIBRDKAFKA_SETTINGS: [&str; 4] = ["sasl.username", "sasl.mechanisms", "ssl.ca.location", "ssl.key.location"];
@@ -24,6 +27,8 @@ pub(super) struct CommandConfig {
     pub(super) config: ClientConfig,
     /// An error concerns only the commands that use a registry.
     pub(super) registry: Result<RegistrySettings, String>,
+    /// The source of the tokens in `config`, if they come from `odradek login`.
+    pub(super) login: Option<StoredLogin>,
 }
 
 /// Without the content of the files.
@@ -36,8 +41,21 @@ impl fmt::Debug for CommandConfig {
 impl CommandConfig {
     pub(super) fn read(path: &Path) -> Result<Self> {
         let mut files = Files::default();
-        let (config, registry) = read(path, &mut files)?;
-        Ok(Self { path: path.to_owned(), files, config, registry })
+        let Content { config, registry, login } = read(path, &mut files)?;
+        Ok(Self { path: path.to_owned(), files, config, registry, login })
+    }
+
+    /// Refuses `addresses` of another cluster than the file's own if the file uses the tokens of `odradek login`.
+    pub(super) fn check_addresses(&self, addresses: &[String]) -> Result<()> {
+        if self.login.is_some() && !addresses.iter().all(|address| self.config.bootstrap.contains(address)) {
+            let message = format!(
+                "the login of {} is only for its own bootstrap.servers; remove the other address, and check \
+                 {BOOTSTRAP_VARIABLE}",
+                self.path.display()
+            );
+            return Err(UsageError(message).into());
+        }
+        Ok(())
     }
 
     /// Whether [`Self::reload`] is possible.
@@ -52,21 +70,36 @@ impl CommandConfig {
             return Ok(false);
         }
         self.files = Files::default();
-        let (config, registry) = read(&self.path, &mut self.files)?;
+        let Content { config, registry, login } = read(&self.path, &mut self.files)?;
         // A console decides at its start whether it needs a login, and a half-written file must not turn TLS off.
         let kind = |config: &ClientConfig| (config.tls.is_some(), config.sasl.is_some());
         ensure!(kind(&config) == kind(&self.config), "turning TLS or the account on or off needs a restart");
-        (self.config, self.registry) = (config, registry);
+        // A service may have been started with other addresses, which must not get the tokens of a login.
+        let is_same_login = self.login.is_some() && config.bootstrap == self.config.bootstrap;
+        ensure!(login.is_none() || is_same_login, "a new login or other addresses for it need a restart");
+        (self.config, self.registry, self.login) = (config, registry, login);
         Ok(true)
     }
 }
 
-fn read(path: &Path, files: &mut Files) -> Result<(ClientConfig, Result<RegistrySettings, String>)> {
+/// The fields of [`CommandConfig`] that come from the files.
+struct Content {
+    config: ClientConfig,
+    registry: Result<RegistrySettings, String>,
+    login: Option<StoredLogin>,
+}
+
+fn read(path: &Path, files: &mut Files) -> Result<Content> {
     let content = files.read(path).context("--command-config")?;
     let config = Properties::parse(&content).and_then(|settings| {
-        let config = interpret(&settings, files)?;
+        let mut config = interpret(&settings, files)?;
+        let login = StoredLogin::of(&settings, &config, files)?;
+        if let Some(login) = &login {
+            config.sasl = Some(Sasl::token(Arc::new(login.clone())));
+        }
         let registry = RegistrySettings::read(&settings, &config, files);
-        Ok((config, registry.map_err(|error| format!("--command-config {}: {error:#}", path.display()))))
+        let registry = registry.map_err(|error| format!("--command-config {}: {error:#}", path.display()));
+        Ok(Content { config, registry, login })
     });
     config.with_context(|| format!("--command-config {}", path.display()))
 }

@@ -9,14 +9,14 @@ use odradek_client::{Sasl, ScramMechanism, TokenSource};
 
 use super::files::{self, Files};
 use super::properties::Properties;
+use super::stored_login::{self, TOKEN_URL};
 use super::{jaas, stores};
 
-const TOKEN_URL: &str = "sasl.oauthbearer.token.endpoint.url";
-
-/// `None` if the settings have no account, which a console with a login does not need.
+/// `None` if the settings have no account, which a console with a login does not need, or if they use the
+/// tokens of `odradek login`.
 pub(super) fn sasl(settings: &Properties, files: &mut Files) -> Result<Option<Sasl>> {
     let options = settings.get("sasl.jaas.config").map(jaas::options).transpose()?;
-    if options.is_none() && settings.get(TOKEN_URL).is_none() {
+    if settings.get(stored_login::ISSUER).is_some() || (options.is_none() && settings.get(TOKEN_URL).is_none()) {
         return Ok(None);
     }
     let options = options.unwrap_or_default();

@@ -9,8 +9,7 @@ pub(super) fn find(name: &str) -> Result<PathBuf, String> {
             "expected a name of letters, digits, dots, hyphens and underscores; --command-config takes a path".into()
         );
     }
-    let variable = |name| std::env::var_os(name).filter(|value| !value.is_empty()).map(PathBuf::from);
-    let base = variable("XDG_CONFIG_HOME").or_else(|| Some(variable("HOME")?.join(".config")));
+    let base = user_folder("XDG_CONFIG_HOME", ".config");
     let folder = base.ok_or("neither XDG_CONFIG_HOME nor HOME is set")?.join("odradek/profiles");
     let path = folder.join(format!("{name}.properties"));
     if path.exists() {
@@ -19,6 +18,12 @@ pub(super) fn find(name: &str) -> Result<PathBuf, String> {
     let others = names(&folder).join(", ");
     let others = if others.is_empty() { others } else { format!(", or choose one of: {others}") };
     Err(format!("no such profile; write bootstrap.servers=HOST:PORT into {}{others}", path.display()))
+}
+
+/// The folder that an XDG variable names, or else its default below the home directory.
+pub(super) fn user_folder(name: &str, default: &str) -> Option<PathBuf> {
+    let variable = |name: &str| std::env::var_os(name).filter(|value| !value.is_empty()).map(PathBuf::from);
+    variable(name).or_else(|| Some(variable("HOME")?.join(default)))
 }
 
 fn names(folder: &Path) -> Vec<String> {

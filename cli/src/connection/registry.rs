@@ -72,6 +72,13 @@ impl RegistryAddress {
             return Err(UsageError(message).into());
         }
         let RegistrySettings { url: of_file, login, .. } = settings(cluster.file()?)?;
+        if given.is_some() && given != of_file && cluster.file()?.is_some_and(|file| file.login.is_some()) {
+            let message = format!(
+                "a login is only for the registry in schema.registry.url of its file; remove --registry, and check \
+                 {REGISTRY_VARIABLE}"
+            );
+            return Err(UsageError(message).into());
+        }
         let is_variable = given.is_some() && given == std::env::var(REGISTRY_VARIABLE).ok();
         if is_variable && login.is_some() && of_file.is_some() && of_file != given {
             let message = format!("--command-config has the login of another registry; unset {REGISTRY_VARIABLE}");

@@ -33,11 +33,10 @@ pub(super) struct Arguments {
 /// Converts the cluster of `--from-bootstrap`.
 pub(super) async fn convert(arguments: &Arguments, target: Target) -> Result<Conversion> {
     let password_files = arguments.passwords.as_deref().map(password_files).transpose()?.unwrap_or_default();
-    let mut config = match &arguments.command_config {
-        Some(path) => connection::read_config(path)?,
-        None => ClientConfig::plaintext(Vec::new()),
+    let config = match &arguments.command_config {
+        Some(path) => connection::read_config_for(path, &arguments.from_bootstrap)?,
+        None => ClientConfig::plaintext(arguments.from_bootstrap.clone()),
     };
-    config.bootstrap.clone_from(&arguments.from_bootstrap);
     let source = read(config).await.map_err(|error| match error {
         // The usual advice names an option that this command does not have.
         Error::Client(error @ odradek_client::Error::Unreachable { .. }) => {

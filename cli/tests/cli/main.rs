@@ -16,6 +16,7 @@ mod consumer_groups;
 mod convert_connect;
 mod damage;
 mod dev;
+mod device_login;
 mod egress_proxy;
 mod group_types;
 mod groups;
@@ -176,6 +177,8 @@ fn wrong_arguments_have_exit_code_2() {
         &["acl", "create", "--principal", "User:a", "--operation", "read", "--topic", "t", "--cluster"],
         &["acl", "create", "--principal", "User:a", "--operation", "any", "--topic", "t"],
         &["acl", "access"],
+        &["acl", "why", "--operation", "read"],
+        &["login"],
         &["transaction", "abort"],
         &["transaction", "abort", "--partition", "t:0"],
         &["transaction", "abort", "id", "--partition", "t:0", "--offset", "1"],
@@ -261,6 +264,10 @@ fn every_command_has_examples_and_completions() {
         &["acl"],
         &["acl", "list"],
         &["acl", "access"],
+        &["acl", "why"],
+        &["login"],
+        &["token"],
+        &["logout"],
         &["acl", "create"],
         &["acl", "delete"],
         &["audit"],

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use odradek_harness::tokens::{KeySource, SigningKey, TokenProvider};
 use odradek_harness::{Process, wait_until};
 
-use crate::security::{failure, run_with_config, use_all_commands};
+use crate::security::{failure, run_with_config, succeed, use_all_commands};
 
 /// A broker that accepts the provider's tokens for the audience `kafka`.
 pub(crate) struct TokenCluster {
@@ -52,6 +52,17 @@ fn tokens_come_from_a_file_or_from_the_provider() {
     assert!(failure(&cluster.settings("")).contains("it requires a login with OAUTHBEARER"));
 
     let classes = "org.apache.kafka.common.security.oauthbearer";
+    // The file that the operator writes for a ServiceAccount.
+    let token = cluster.write("token", &cluster.provider.token("kafka").unwrap());
+    let settings = format!(
+        "sasl.login.callback.handler.class={classes}.OAuthBearerLoginCallbackHandler\n\
+         sasl.jaas.config={classes}.OAuthBearerLoginModule required;\n\
+         sasl.oauthbearer.token.endpoint.url=file://{}\n\
+         sasl.oauthbearer.jwt.validator.class={classes}.ClientJwtValidator\n",
+        token.display()
+    );
+    assert!(succeed(&cluster.settings(&settings), &["topic", "list"], "").contains("from-file"));
+
     let settings = format!(
         "sasl.oauthbearer.token.endpoint.url={}/token\n\
          sasl.login.callback.handler.class={classes}.OAuthBearerLoginCallbackHandler\n\

@@ -28,7 +28,7 @@ const ASSUMED_LIFETIME: Duration = Duration::from_mins(5);
 /// A token is renewed after this time at the latest, whatever lifetime it states.
 const MAX_LIFETIME: Duration = Duration::from_hours(24);
 /// Pause after a failed renewal of a token that is still valid, Kafka's `sasl.login.retry.backoff.max.ms`.
-const RENEWAL_PAUSE: Duration = Duration::from_secs(10);
+pub const RENEWAL_PAUSE: Duration = Duration::from_secs(10);
 
 /// Why there is no token. Contains no secret.
 #[derive(Clone, Debug, Error)]
@@ -38,6 +38,21 @@ pub struct TokenError {
     pub reason: String,
     /// Whether the same credentials will never get a token.
     pub is_permanent: bool,
+}
+
+/// A failed request to a provider.
+#[derive(Clone, Debug)]
+pub struct EndpointError {
+    /// What has failed.
+    pub error: TokenError,
+    /// The provider's error code, such as `invalid_grant`, if it has sent one.
+    pub code: Option<String>,
+}
+
+impl EndpointError {
+    fn new(reason: String, is_permanent: bool) -> Self {
+        Self { error: TokenError { reason, is_permanent }, code: None }
+    }
 }
 
 /// The result of [`TokenSource::token`].
@@ -70,6 +85,12 @@ pub fn unverified_claims(token: &str) -> Option<Value> {
 pub fn remaining_lifetime(claims: &Value) -> Option<Duration> {
     let expires = Duration::try_from_secs_f64(claims["exp"].as_f64()?.max(0.0)).ok()?;
     Some(expires.saturating_sub(SystemTime::now().duration_since(UNIX_EPOCH).ok()?))
+}
+
+/// When a token that was just issued should be renewed, and when it expires.
+pub fn renewal_times(lifetime: Option<Duration>) -> (SystemTime, SystemTime) {
+    let (now, lifetime) = (SystemTime::now(), lifetime.unwrap_or(ASSUMED_LIFETIME).min(MAX_LIFETIME));
+    (now + lifetime.mul_f64(RENEWAL_FACTOR), now + lifetime)
 }
 
 /// The token endpoint of a provider, and how a client authenticates there.
@@ -114,28 +135,46 @@ impl TokenEndpoint {
     /// Fails if the request cannot be built or sent, or if the response has an error status or no access token. The
     /// error is permanent if the request cannot be built, or if the status is 400 or 401.
     pub async fn request(&self, grant: &[(&str, &str)]) -> Result<Tokens, TokenError> {
-        let failed = |reason: String, is_permanent| TokenError { reason, is_permanent };
-        let request = self.build_request(grant).map_err(|error| failed(error, true))?;
-        let client = HttpClient::external(self.tls.as_ref().map(Tls::client_config), TIMEOUT);
-        let response = client.send(request, MAX_RESPONSE_BYTES).await;
-        let response = response.map_err(|error| failed(error.to_string(), false))?;
-        let body: Value = serde_json::from_slice(response.body()).unwrap_or_default();
+        self.request_with_code(grant).await.map_err(|failure| failure.error)
+    }
+
+    /// As [`Self::request`], for a caller that acts on the provider's error code.
+    ///
+    /// # Errors
+    /// Fails as [`Self::request`] does.
+    pub async fn request_with_code(&self, grant: &[(&str, &str)]) -> Result<Tokens, EndpointError> {
+        let body = self.post(grant).await?;
         let text = |name: &str| body[name].as_str().map(str::to_owned);
-        let (url, status) = (printable(&self.url), response.status());
-        if !status.is_success() {
-            // Only the code: the description of some providers repeats the secret.
-            let is_code =
-                |code: &String| code.len() <= 64 && code.bytes().all(|b| b.is_ascii_alphabetic() || b == b'_');
-            let code = text("error").filter(is_code).map(|code| format!(" ({code})")).unwrap_or_default();
-            let is_refused = matches!(status, StatusCode::BAD_REQUEST | StatusCode::UNAUTHORIZED);
-            return Err(failed(format!("{url} responded with {status}{code}"), is_refused));
-        }
-        let access_token = text("access_token");
-        let access_token = access_token.ok_or_else(|| failed(format!("{url} returned no access_token"), false))?;
+        let missing = || EndpointError::new(format!("{} returned no access_token", printable(&self.url)), false);
+        let access_token = text("access_token").ok_or_else(missing)?;
         // Brokers go by the claim.
         let claimed = unverified_claims(&access_token).as_ref().and_then(remaining_lifetime);
         let lifetime = claimed.or_else(|| body["expires_in"].as_u64().map(Duration::from_secs));
         Ok(Tokens { access_token, lifetime, refresh_token: text("refresh_token"), id_token: text("id_token") })
+    }
+
+    /// Posts a form as this client, and returns the JSON of the response; null if it has none. The device authorization
+    /// endpoint (RFC 8628) takes the same kind of request as the token endpoint.
+    ///
+    /// # Errors
+    /// Fails as [`Self::request`] does, but needs no access token.
+    pub async fn post(&self, form: &[(&str, &str)]) -> Result<Value, EndpointError> {
+        let request = self.build_request(form).map_err(|error| EndpointError::new(error, true))?;
+        let client = HttpClient::external(self.tls.as_ref().map(Tls::client_config), TIMEOUT);
+        let response = client.send(request, MAX_RESPONSE_BYTES).await;
+        let response = response.map_err(|error| EndpointError::new(error.to_string(), false))?;
+        let body: Value = serde_json::from_slice(response.body()).unwrap_or_default();
+        let status = response.status();
+        if status.is_success() {
+            return Ok(body);
+        }
+        // Only the code: the description of some providers repeats the secret.
+        let is_code = |code: &&str| code.len() <= 64 && code.bytes().all(|b| b.is_ascii_alphabetic() || b == b'_');
+        let code = body["error"].as_str().filter(is_code);
+        let suffix = code.map(|code| format!(" ({code})")).unwrap_or_default();
+        let reason = format!("{} responded with {status}{suffix}", printable(&self.url));
+        let is_permanent = matches!(status, StatusCode::BAD_REQUEST | StatusCode::UNAUTHORIZED);
+        Err(EndpointError { error: TokenError { reason, is_permanent }, code: code.map(str::to_owned) })
     }
 
     fn build_request(&self, grant: &[(&str, &str)]) -> Result<Request<Bytes>, String> {
@@ -176,8 +215,8 @@ struct CachedToken {
 
 impl CachedToken {
     fn new(token: String, lifetime: Option<Duration>) -> Self {
-        let (now, lifetime) = (SystemTime::now(), lifetime.unwrap_or(ASSUMED_LIFETIME).min(MAX_LIFETIME));
-        Self { token, renew: now + lifetime.mul_f64(RENEWAL_FACTOR), expires: now + lifetime }
+        let (renew, expires) = renewal_times(lifetime);
+        Self { token, renew, expires }
     }
 }
 
