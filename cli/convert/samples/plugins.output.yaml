@@ -17,6 +17,7 @@ spec:
           issuer: "https://login.example"
           audience:
             - replace-with-the-audience-of-your-tokens
+          userNameClaim: email
     - name: kafka
       port: 9094
       type: internal

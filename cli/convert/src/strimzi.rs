@@ -9,6 +9,7 @@ mod authentication;
 mod bootstrap;
 mod bridge;
 mod brokers;
+mod claims;
 mod cluster;
 mod connect;
 mod context;

@@ -221,6 +221,33 @@ fn principals_without_a_user_get_commands_and_denials_come_first() {
 }
 
 #[test]
+fn names_in_tokens_get_a_user_and_groups_get_a_team() {
+    let principals =
+        ["Group:*", "Group:/payments", "User:ANONYMOUS", "User:alice@example.com", "User:system:serviceaccount:a:b"];
+    let acls = principals.map(|principal| acl(&format!("{principal} Deny Read Topic Literal t *")));
+    let conversion = converted(&Source { acls: Some(acls.into()), ..empty() });
+    let [user, team] = conversion.resources() else { panic!("{conversion:?}") };
+    assert_eq!(user["spec"]["authentication"], json!({"type": "oauth", "username": "alice@example.com"}));
+    assert_eq!((&team["kind"], &team["spec"]["group"]), (&json!("Team"), &json!("/payments")));
+    assert_eq!(team["spec"]["authorization"], user["spec"]["authorization"]);
+    check_findings(
+        &conversion,
+        &[
+            "SECURITY: ACL of User:ANONYMOUS: Deny Read on Topic t: the name of a User has only",
+            "SECURITY: user alice@example.com: has no SCRAM password, so its User alice-example-com-",
+            "SECURITY: ACL of User:system:serviceaccount:a:b: Deny Read on Topic t: is a ServiceAccount",
+            "SECURITY: ACL of Group:*: Deny Read on Topic t: is omitted",
+            "SECURITY: Group:/payments: its ACLs, including denials, begin to apply once",
+        ],
+    );
+    assert_eq!(conversion.access_commands.len(), 2);
+
+    let many = (0..129).map(|number| acl(&format!("Group:g Allow Read Topic Literal t{number} *")));
+    let conversion = converted(&Source { acls: Some(many.collect()), ..empty() });
+    assert_eq!((conversion.resources().len(), conversion.access_commands.len()), (0, 129));
+}
+
+#[test]
 fn a_user_never_has_only_a_part_of_its_rules() {
     let source = |allowed: usize| {
         let allow = (0..allowed).map(|number| acl(&format!("User:CN=app Allow Read Topic Literal t{number} *")));
@@ -235,7 +262,7 @@ fn a_user_never_has_only_a_part_of_its_rules() {
 #[test]
 fn acls_that_odradek_cannot_have_concern_security() {
     let acls = [
-        "Group:staff Deny Read Topic Literal t *",
+        "Role:staff Deny Read Topic Literal t *",
         "User:a Allow Describe DelegationToken Literal * *",
         "User:a Allow TwoPhaseCommit TransactionalId Literal t *",
         "User:a Allow Write Group Literal g *",
@@ -244,7 +271,7 @@ fn acls_that_odradek_cannot_have_concern_security() {
     check_findings(
         &conversion,
         &[
-            "SECURITY: ACL of Group:staff: Deny Read on Topic t: is omitted: Odradek has only principals of type User",
+            "SECURITY: ACL of Role:staff: Deny Read on Topic t: is omitted: Odradek has only principals of type User",
             "SECURITY: ACL of User:a: Allow Describe on DelegationToken *: is omitted",
             "SECURITY: ACL of User:a: Allow TwoPhaseCommit on TransactionalId t: is omitted",
             "SECURITY: ACL of User:a: Allow Write on Group g: is omitted: resources of type Group have no operation",

@@ -1,8 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Converts SCRAM users, ACLs and quotas into Users.
+//! Converts SCRAM users, ACLs and quotas into Users, and the ACLs of groups into Teams.
 //!
 //! The operator removes every ACL of a principal that the principal's User does not list. A principal therefore gets
-//! either a User with all of its ACLs, or no User and only commands in [`Conversion::access_commands`].
+//! either a resource with all of its ACLs, or no resource and only commands in [`Conversion::access_commands`].
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,6 +10,7 @@ use odradek_admin::acl::{Acl, Operation, PatternType, Permission, ResourceType, 
 use odradek_admin::quota::{Quota, QuotaEntity};
 use odradek_admin::user;
 use odradek_crds::Kind;
+use odradek_model::Principal;
 use serde_json::{Map, Value, json};
 
 use super::{CLUSTER, Options, Source, script};
@@ -19,6 +20,9 @@ const SHA_256: &str = "SCRAM-SHA-256";
 const SHA_512: &str = "SCRAM-SHA-512";
 /// The next step for all that has a command.
 const IN_SCRIPT: &str = "run the script of --output access";
+
+/// Beginnings of names that `username` of a User refuses.
+const RESERVED_PREFIXES: [&str; 3] = ["system:", "Group:", "User:"];
 
 /// All that the source has for one principal of type `User`.
 #[derive(Debug, Default)]
@@ -47,14 +51,21 @@ pub(super) fn convert(source: &Source, options: &Options, conversion: &mut Conve
         return conversion.report(Severity::Security, CLUSTER, "", message);
     };
     let mut accounts = BTreeMap::<&str, Account<'_>>::new();
+    let mut teams = BTreeMap::<&str, Vec<&Acl>>::new();
     let mut commands = Commands::default();
     for user in users {
         accounts.entry(&user.name).or_default().mechanisms = &user.mechanisms;
     }
     for acl in acls {
-        match user_of(acl) {
-            Ok(name) => accounts.entry(name).or_default().acls.push(acl),
-            Err(reason) => report_acl(acl, &format!("is omitted: {reason}"), conversion),
+        match (check_acl(acl), acl.principal.split_once(':')) {
+            (Err(reason), _) => report_acl(acl, &format!("is omitted: {reason}"), conversion),
+            (Ok(()), Some(("User", name))) => accounts.entry(name).or_default().acls.push(acl),
+            (Ok(()), Some(("Group", name))) => teams.entry(name).or_default().push(acl),
+            (Ok(()), _) => {
+                let message = "is omitted: Odradek has only principals of type User and Group; give the rule to each \
+                               user that it concerns";
+                report_acl(acl, message, conversion);
+            }
         }
     }
     if source.quotas.is_none() {
@@ -77,6 +88,9 @@ pub(super) fn convert(source: &Source, options: &Options, conversion: &mut Conve
             Err(reason) => add_commands(name, account, &reason, &mut commands, conversion),
         }
     }
+    for (group, acls) in &teams {
+        add_team(group, acls, options, &mut commands, conversion);
+    }
     for name in options.password_files.keys().filter(|name| !users.iter().any(|user| user.name == **name)) {
         let message = "has a file in --passwords, but no password in Kafka; check the name of the file";
         conversion.report(Severity::Note, &format!("user {name}"), "", message);
@@ -85,18 +99,34 @@ pub(super) fn convert(source: &Source, options: &Options, conversion: &mut Conve
     conversion.access_commands = [denials, quotas, permissions, passwords].concat();
 }
 
-/// The name of the ACL's user, or why the new cluster cannot have the ACL.
-fn user_of(acl: &Acl) -> Result<&str, String> {
-    let name = acl.principal.strip_prefix("User:");
-    let name = name.ok_or("Odradek has only principals of type User; give the rule to each user that it concerns")?;
+/// Adds the Team with the ACLs of a group, or else a command for each of them.
+fn add_team(group: &str, acls: &[&Acl], options: &Options, commands: &mut Commands, conversion: &mut Conversion) {
+    let spec = json!({"group": group, "authorization": {"type": "simple", "acls": rules(acls)}});
+    let (team, object) = (options.resource(Kind::Team, &names::resource_name(group), spec), format!("Group:{group}"));
+    let refusals = validate::refusals(&team);
+    if group == WILDCARD {
+        let message = "is omitted: Odradek has no principal for all groups; give the rule to User:* or to each group";
+        return acls.iter().for_each(|acl| report_acl(acl, message, conversion));
+    } else if refusals.is_empty() {
+        conversion.add(&object, team, Severity::Security);
+    } else {
+        let message = format!("its Team would be refused: {}; {IN_SCRIPT}", refusals.join("; "));
+        add_acl_commands(acls, &message, commands, conversion);
+    }
+    let message = "its ACLs, including denials, begin to apply once a listener has oauth.groupsClaim, and then to each \
+                   token that lists this group; Kafka's own authorizer ignores them, so check that they are still intended";
+    conversion.report(Severity::Security, &object, "", message);
+}
+
+/// Fails with the reason if the new cluster cannot have the ACL for any principal.
+fn check_acl(acl: &Acl) -> Result<(), String> {
     if matches!(acl.resource_type, ResourceType::DelegationToken | ResourceType::User) {
         return Err("Odradek has no delegation tokens; give their clients a User".to_owned());
     }
     if acl.operation == Operation::TwoPhaseCommit {
         return Err("Odradek has no two-phase commits; keep applications that need them on Kafka".to_owned());
     }
-    acl.check().map_err(|error| format!("{error}; if the user needs it, add a valid rule"))?;
-    Ok(name)
+    acl.check().map_err(|error| format!("{error}; if the user needs it, add a valid rule"))
 }
 
 fn report_acl(acl: &Acl, message: &str, conversion: &mut Conversion) {
@@ -160,25 +190,37 @@ fn identity<'a>(name: &'a str, account: &Account<'_>) -> (&'a str, &'static str)
     }
 }
 
+/// Whether a User of type oauth can stand for the name. One with `=` is the distinguished name of a certificate.
+fn may_be_in_token(name: &str) -> bool {
+    name != Principal::ANONYMOUS_NAME
+        && !name.contains('=')
+        && !RESERVED_PREFIXES.iter().any(|prefix| name.starts_with(prefix))
+}
+
 /// The name ends with a hash, since a User `shop-password` would have a Secret of that name.
 fn password_secret(name: &str) -> String {
     names::resource_name(&format!("{name}_password"))
 }
 
 /// The User of an account, or why it can have none. Adds its name to `taken`.
-fn user_resource<'a>(
-    name: &'a str,
+fn user_resource(
+    name: &str,
     account: &Account<'_>,
     options: &Options,
-    taken: &mut BTreeSet<&'a str>,
+    taken: &mut BTreeSet<String>,
 ) -> Result<Value, String> {
     let (resource_name, authentication) = identity(name, account);
     if name == WILDCARD {
         return Err("no User can stand for all users".to_owned());
     }
-    if !names::is_name(resource_name) {
+    if authentication == "oauth" && name.starts_with("system:serviceaccount:") {
+        return Err("is a ServiceAccount, which needs a User of type service-account in its own namespace".to_owned());
+    }
+    let username = (!names::is_name(resource_name)).then_some(name);
+    if username.is_some() && !(authentication == "oauth" && may_be_in_token(name)) {
         return Err("the name of a User has only a-z, 0-9, - and ., with a certificate after CN=".to_owned());
     }
+    let resource_name = names::resource_name(resource_name);
     let keeps_password = !account.mechanisms.is_empty() && options.password_files.contains_key(name);
     let password =
         keeps_password.then(|| json!({"secretKeyRef": {"name": password_secret(name), "key": script::PASSWORD_KEY}}));
@@ -188,16 +230,16 @@ fn user_resource<'a>(
         Some((quota_field(limit)?.to_owned(), value))
     };
     let spec = json!({
-        "authentication": {"type": authentication, "password": password},
+        "authentication": {"type": authentication, "username": username, "password": password},
         "authorization": (!account.acls.is_empty()).then(|| json!({"type": "simple", "acls": rules(&account.acls)})),
         "quotas": resource::compact(account.limits.iter().filter_map(quota).collect::<Map<_, _>>().into()),
     });
-    let user = options.resource(Kind::User, resource_name, spec);
+    let user = options.resource(Kind::User, &resource_name, spec);
     let refusals = validate::refusals(&user);
     if !refusals.is_empty() {
         return Err(format!("its User would be refused: {}", refusals.join("; ")));
     }
-    if !taken.insert(resource_name) {
+    if !taken.insert(resource_name.clone()) {
         return Err(format!("the User {resource_name} belongs to another principal"));
     }
     Ok(user)
@@ -238,8 +280,13 @@ fn report_login(name: &str, account: &Account<'_>, options: &Options, conversion
             "needs a new certificate, which the operator writes into the Secret {resource_name}; to keep the old one, \
              put its CA into spec.clientsCa of the Cluster"
         )),
+        ("oauth", _) if !names::is_name(name) => Some(format!(
+            "has no SCRAM password, so its User {} has the type oauth, and each token with this user name gets its \
+             rules; if its clients do not log in with tokens, remove username, and change the type to scram-sha-512",
+            names::resource_name(name)
+        )),
         ("oauth", _) => Some(
-            "has no SCRAM password, so its User has the type oauth, and each token with this subject gets its \
+            "has no SCRAM password, so its User has the type oauth, and each token with this user name gets its \
              rules; if its clients do not log in with tokens, change the type to scram-sha-512, and give them the new \
              password"
                 .to_owned(),
@@ -267,6 +314,14 @@ fn report_login(name: &str, account: &Account<'_>, options: &Options, conversion
     }
 }
 
+fn add_acl_commands(acls: &[&Acl], message: &str, commands: &mut Commands, conversion: &mut Conversion) {
+    for acl in acls {
+        report_acl(acl, message, conversion);
+        let list = if acl.permission == Permission::Deny { &mut commands.denials } else { &mut commands.permissions };
+        list.push(acl.create_command().to_string());
+    }
+}
+
 /// Adds a finding and a command for each part of an account that can have no User.
 fn add_commands(name: &str, account: &Account<'_>, reason: &str, commands: &mut Commands, conversion: &mut Conversion) {
     let message = format!("{reason}; {IN_SCRIPT}");
@@ -275,11 +330,7 @@ fn add_commands(name: &str, account: &Account<'_>, reason: &str, commands: &mut 
         conversion.report(Severity::Security, &format!("user {name}"), "", message);
         commands.passwords.push(user::create_command(name).to_string());
     }
-    for acl in &account.acls {
-        report_acl(acl, &message, conversion);
-        let list = if acl.permission == Permission::Deny { &mut commands.denials } else { &mut commands.permissions };
-        list.push(acl.create_command().to_string());
-    }
+    add_acl_commands(&account.acls, &message, commands, conversion);
     let entity = [QuotaEntity { kind: "user".to_owned(), name: Some(name.to_owned()) }];
     for (limit, value) in &account.limits {
         conversion.report(Severity::Lost, &quota_object(&entity), limit, &message);

@@ -3,8 +3,10 @@
 //! the authentication is not converted at all.
 
 use odradek_crds::Kind;
-use serde_json::{Value, json};
+use serde_json::{Map, Value, json};
 
+use super::claims;
+use super::context::Context;
 use super::field::Field;
 use crate::{Severity, names, schema};
 
@@ -12,6 +14,17 @@ use crate::{Severity, names, schema};
 const PLACEHOLDER_AUDIENCE: &str = "replace-with-the-audience-of-your-tokens";
 /// In place of a URL of keys that cannot be printed. No host has this domain (RFC 2606).
 const PLACEHOLDER_URI: &str = "https://replace-with-the-url-of-your-keys.invalid";
+/// The entry that the brokers read in the Secret of `caSecret`.
+const CA_KEY: &str = "ca.crt";
+/// The finding for trusted certificates that are not converted.
+const SET_CA_SECRET: &str = "not converted, so the brokers trust only public CAs for the provider; put the certificates \
+    into the entry ca.crt of one Secret, and name it in oauth.caSecret";
+/// Fields for names that need another field, as Strimzi's options do.
+const NEEDED_FIELDS: [(&str, &str); 3] = [
+    ("userNamePrefix", "userNameClaim"),
+    ("fallbackUserNameClaim", "userNameClaim"),
+    ("fallbackUserNamePrefix", "fallbackUserNameClaim"),
+];
 
 /// What happens to an option of Strimzi's OAuth library.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -20,7 +33,14 @@ enum Effect {
     Issuer,
     ChecksAudience,
     ClientId,
-    UserClaim,
+    /// It becomes this field of `oauth`, which is a claim with the user's name.
+    NameClaim(&'static str),
+    /// It becomes this field of `oauth`, which is a prefix of the user's name.
+    NamePrefix(&'static str),
+    GroupsClaim,
+    GroupsDelimiter,
+    /// It names the CAs of the provider in a form that cannot be converted.
+    TrustStore,
     /// It has no influence on which clients get in, or with which name.
     Tuning,
     /// Without it, clients may be refused or have another name.
@@ -29,29 +49,32 @@ enum Effect {
 
 /// The options as fields of the type `oauth`, and in a JAAS configuration without `oauth.`. Any other option may restrict
 /// which tokens are accepted, or keep their users apart from others.
-const OPTIONS: [(Effect, &str, &str); 7] = [
+const OPTIONS: [(Effect, &str, &str); 13] = [
     (Effect::KeysUri, "jwksEndpointUri", "jwks.endpoint.uri"),
     (Effect::Issuer, "validIssuerUri", "valid.issuer.uri"),
     (Effect::ChecksAudience, "checkAudience", "check.audience"),
     (Effect::ClientId, "clientId", "client.id"),
-    (Effect::UserClaim, "userNameClaim", "username.claim"),
+    (Effect::NameClaim("userNameClaim"), "userNameClaim", "username.claim"),
+    (Effect::NamePrefix("userNamePrefix"), "userNamePrefix", "username.prefix"),
+    (Effect::NameClaim("fallbackUserNameClaim"), "fallbackUserNameClaim", "fallback.username.claim"),
+    (Effect::NamePrefix("fallbackUserNamePrefix"), "fallbackUserNamePrefix", "fallback.username.prefix"),
+    (Effect::GroupsClaim, "groupsClaim", "groups.claim"),
+    (Effect::GroupsDelimiter, "groupsClaimDelimiter", "groups.claim.delimiter"),
+    (Effect::TrustStore, "tlsTrustedCertificates", "ssl.truststore.location ssl.truststore.certificates"),
     (
         Effect::Tuning,
         "connectTimeoutSeconds readTimeoutSeconds httpRetries httpRetryPauseMs enableMetrics enableECDSA failFast \
          includeAcceptHeader jwksExpirySeconds jwksRefreshSeconds jwksMinRefreshPauseSeconds",
         "connect.timeout.seconds read.timeout.seconds http.retries http.retry.pause.millis enable.metrics fail.fast \
          include.accept.header jwks.expiry.seconds jwks.refresh.seconds jwks.refresh.min.pause.seconds config.id \
-         unsecuredLoginStringClaim_sub",
+         unsecuredLoginStringClaim_sub ssl.truststore.type ssl.truststore.password",
     ),
     (
         Effect::Lost,
-        "tlsTrustedCertificates disableTlsHostnameVerification maxSecondsWithoutReauthentication enablePlain \
-         tokenEndpointUri clientSecret clientAudience clientScope fallbackUserNameClaim fallbackUserNamePrefix \
-         groupsClaim groupsClaimDelimiter jwksIgnoreKeyUse checkIssuer checkAccessTokenType \
-         serverBearerTokenLocation userInfoEndpointUri",
-        "ssl.truststore.location ssl.truststore.type ssl.truststore.password ssl.truststore.certificates \
-         ssl.endpoint.identification.algorithm token.endpoint.uri client.secret fallback.username.claim \
-         fallback.username.prefix groups.claim groups.claim.delimiter jwks.ignore.key.use check.issuer \
+        "disableTlsHostnameVerification maxSecondsWithoutReauthentication enablePlain tokenEndpointUri clientSecret \
+         clientAudience clientScope jwksIgnoreKeyUse checkIssuer checkAccessTokenType serverBearerTokenLocation \
+         userInfoEndpointUri",
+        "ssl.endpoint.identification.algorithm token.endpoint.uri client.secret jwks.ignore.key.use check.issuer \
          check.access.token.type server.bearer.token.location userinfo.endpoint.uri",
     ),
 ];
@@ -68,12 +91,16 @@ struct Provider {
     audience: Vec<String>,
     checks_audience: bool,
     client_id: Option<String>,
+    /// The fields of `oauth` for claims and their prefixes.
+    claims: Map<String, Value>,
+    /// The Secret beside the `Kafka` that contains the provider's CAs.
+    ca_secret: Option<String>,
     /// Whether a check of tokens is lost.
     lacks_check: bool,
 }
 
 /// The authentication of a listener; null if it has none. `None` after a finding if it cannot be converted.
-pub(super) fn convert(given: &Field<'_>, tls: bool) -> Option<Value> {
+pub(super) fn convert(context: &Context<'_>, given: &Field<'_>, tls: bool) -> Option<Value> {
     if !given.exists() {
         return Some(Value::Null);
     }
@@ -83,8 +110,8 @@ pub(super) fn convert(given: &Field<'_>, tls: bool) -> Option<Value> {
             None
         }
         Some(type_ @ ("tls" | "scram-sha-512")) => given.whole(|_| json!({"type": type_})),
-        Some("oauth") => oauth(given, from_fields(given)),
-        Some("custom") if is_oauth(given) => oauth(given, from_settings(given)),
+        Some("oauth") => oauth(context, given, from_fields(given)),
+        Some("custom") if is_oauth(given) => oauth(context, given, from_settings(given)),
         _ => {
             given.refuse(
                 "Odradek has tls, scram-sha-512, scram-sha-256, plain and oauth, and runs no plugins; choose one",
@@ -110,10 +137,22 @@ fn from_fields(given: &Field<'_>) -> Provider {
             field.accept();
             continue;
         }
+        if let Some(secret) = ca_secret(field.peek()).filter(|_| name == "tlsTrustedCertificates") {
+            field.accept();
+            provider.ca_secret = Some(secret.to_owned());
+            continue;
+        }
         let effect = OPTIONS.iter().find(|(_, names, _)| names.split_whitespace().any(|known| known == name));
         provider.apply(effect.map(|(effect, ..)| *effect), value, &field, "");
     }
     provider
+}
+
+/// The name of the Secret if these trusted certificates are exactly its entry `ca.crt`.
+fn ca_secret(certificates: &Value) -> Option<&str> {
+    let name = certificates[0]["secretName"].as_str().filter(|name| names::is_name(name))?;
+    let is_only = |key: &&str| *certificates == json!([{"secretName": name, *key: CA_KEY}]);
+    ["certificate", "pattern"].iter().any(is_only).then_some(name)
 }
 
 /// Reads the type `custom`, with the library of Strimzi or Kafka.
@@ -133,6 +172,13 @@ fn from_settings(given: &Field<'_>) -> Provider {
             provider.issuer = setting("expected.issuer").map(str::to_owned);
             let audience = setting("expected.audience").unwrap_or_default().split(',').map(str::trim);
             provider.audience = audience.filter(|one| !one.is_empty()).map(str::to_owned).collect();
+            // Kafka reads one claim of this name, and knows no paths.
+            if let Some(name) = setting("sub.claim.name")
+                && !provider.keep("userNameClaim", claims::spell(&[name.trim()]))
+            {
+                settings.remark(Severity::Security, "sasl.oauthbearer.sub.claim.name is no plain name; write one");
+                provider.lacks_check = true;
+            }
         }
         _ => {
             handler.accept();
@@ -153,7 +199,7 @@ fn from_settings(given: &Field<'_>) -> Provider {
         provider.lacks_check = true;
     }
     settings.get("connections.max.reauth.ms").refuse("a listener has no such setting; set it in spec.config for all");
-    settings.get("principal.builder.class").refuse("Odradek runs no plugins; the user is the claim sub");
+    settings.get("principal.builder.class").refuse("Odradek runs no plugins; oauth.userNameClaim names the user");
     given.get("secrets").note("not needed, since Odradek runs no plugins");
     provider
 }
@@ -181,6 +227,16 @@ fn jaas_options(text: &str) -> Option<Vec<(&str, &str)>> {
 }
 
 impl Provider {
+    /// Sets a field of `oauth`. Returns false if there is no value, or if the field does not accept it.
+    fn keep(&mut self, field: &str, value: Option<String>) -> bool {
+        let value = Value::from(value);
+        let is_valid = schema::accepts(Kind::Cluster, &format!("listeners.authentication.oauth.{field}"), &value);
+        if is_valid {
+            self.claims.insert(field.to_owned(), value);
+        }
+        is_valid
+    }
+
     /// Uses an option in `field`. Messages begin with `prefix`.
     fn apply(&mut self, effect: Option<Effect>, value: Option<String>, field: &Field<'_>, prefix: &str) {
         field.accept();
@@ -190,10 +246,28 @@ impl Provider {
             (Some(Effect::Issuer), value @ Some(_)) => self.issuer = value,
             (Some(Effect::ChecksAudience), Some(value)) => self.checks_audience = value.eq_ignore_ascii_case("true"),
             (Some(Effect::ClientId), value @ Some(_)) => self.client_id = value,
-            (Some(Effect::UserClaim), Some(claim)) if claim == "sub" => {}
-            (Some(Effect::UserClaim), _) => {
-                report(Severity::Security, "the user is the claim sub; adapt the names of Users and super users");
+            (Some(effect @ (Effect::NameClaim(name) | Effect::NamePrefix(name))), Some(text)) => {
+                let is_claim = matches!(effect, Effect::NameClaim(_));
+                let value = if is_claim { claims::of_user_name(&text) } else { (!text.contains("${")).then_some(text) };
+                if !self.keep(name, value) {
+                    report(Severity::Security, "not converted, so users would get other names; write a plain value");
+                    self.lacks_check = true;
+                }
             }
+            (Some(Effect::GroupsClaim), Some(query)) => {
+                if !self.keep("groupsClaim", claims::of_query(&query)) {
+                    let message = "not converted, since it is no plain path such as $.groups; let the provider list the \
+                                   groups in one claim, and name it in oauth.groupsClaim";
+                    report(Severity::Security, message);
+                }
+            }
+            (Some(Effect::GroupsDelimiter), _) => {
+                report(
+                    Severity::Security,
+                    "Odradek takes a text for one group; let the provider send a list of groups",
+                );
+            }
+            (Some(Effect::TrustStore), _) => report(Severity::Security, SET_CA_SECRET),
             (Some(Effect::Tuning), _) => report(Severity::Note, "not needed by Odradek's check of tokens"),
             (Some(Effect::Lost), _) => {
                 report(
@@ -212,7 +286,13 @@ impl Provider {
     }
 }
 
-fn oauth(given: &Field<'_>, mut provider: Provider) -> Option<Value> {
+fn oauth(context: &Context<'_>, given: &Field<'_>, mut provider: Provider) -> Option<Value> {
+    for (field, needed) in NEEDED_FIELDS {
+        if provider.claims.contains_key(field) && !provider.claims.contains_key(needed) && !provider.lacks_check {
+            given.remark(Severity::Security, &format!("{field} is set without {needed}; set both, or neither"));
+            provider.lacks_check = true;
+        }
+    }
     // An unknown field may be a check too.
     if provider.lacks_check || !given.unused().is_empty() {
         given.report_unused();
@@ -225,7 +305,7 @@ fn oauth(given: &Field<'_>, mut provider: Provider) -> Option<Value> {
     let audience = if has_audience { provider.audience } else { vec![PLACEHOLDER_AUDIENCE.to_owned()] };
     let has_plain_uri = provider.keys_uri.as_deref().is_some_and(is_plain_uri);
     let keys_uri = provider.keys_uri.as_deref().map(|uri| if has_plain_uri { uri } else { PLACEHOLDER_URI });
-    let oauth = json!({"jwksUri": keys_uri, "issuer": provider.issuer, "audience": audience});
+    let mut oauth = json!({"jwksUri": keys_uri, "issuer": provider.issuer, "audience": audience});
     if !schema::accepts(Kind::Cluster, "listeners.authentication.oauth", &oauth) {
         given.remark(
             Severity::Security,
@@ -242,7 +322,30 @@ fn oauth(given: &Field<'_>, mut provider: Provider) -> Option<Value> {
         let message = "no token is accepted, since Odradek needs an audience; put yours into oauth.audience";
         given.remark(Severity::Security, message);
     }
+    for (field, value) in provider.claims {
+        // That is the default.
+        if field != "userNameClaim" || value != "sub" {
+            oauth[field] = value;
+        }
+    }
+    if let Some(secret) = provider.ca_secret {
+        oauth["caSecret"] = json!(secret_beside_cluster(context, given, secret));
+    }
     Some(json!({"type": "oauth", "oauth": oauth}))
+}
+
+/// The name of the Secret with the provider's CAs, or of its copy if the Cluster gets another namespace.
+fn secret_beside_cluster(context: &Context<'_>, given: &Field<'_>, name: String) -> String {
+    if !context.changes_namespace() {
+        return name;
+    }
+    let copy = context.secret_name(&format!("{}-strimzi-{name}", context.cluster));
+    context.copy_secret((&name, CA_KEY), (&copy, CA_KEY));
+    given.remark(
+        Severity::Note,
+        &format!("the copy {copy} of the provider's CAs is not renewed; update it when they change"),
+    );
+    copy
 }
 
 /// Whether the brokers can read the URL, and it has no part that may be a password.

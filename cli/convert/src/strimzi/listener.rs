@@ -78,7 +78,7 @@ fn listener(context: &Context<'_>, given: &Field<'_>, brokers: i64) -> Option<Va
         return None;
     }
     let tls = given.get("tls").whole(Field::flag)?.unwrap_or_default();
-    let authentication = authentication::convert(&given.get("authentication"), tls)?;
+    let authentication = authentication::convert(context, &given.get("authentication"), tls)?;
     let peers = given.get("networkPolicyPeers").whole(peers)?;
     let has_routes = given.peek()["type"] == "tlsroute";
     let routes = if has_routes && tls { routes(context, &given.get("configuration"), brokers) } else { None };

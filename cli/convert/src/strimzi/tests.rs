@@ -209,6 +209,69 @@ fn a_url_of_keys_with_a_variable_or_a_password_is_replaced() {
     }
 }
 
+/// Converts a listener with this authentication. Returns its `oauth`, which is null if the listener is left out.
+fn oauth_of(authentication: &Value, target: Target) -> (Value, Conversion) {
+    let second = format!("internal}}, {{name: b, port: 9093, type: internal, authentication: {authentication}");
+    let conversion = run(&[&KAFKA.replace("internal", &second)], target).unwrap();
+    (conversion.resources()[0]["spec"]["listeners"][1]["authentication"]["oauth"].clone(), conversion)
+}
+
+#[test]
+fn claims_and_trusted_certificates_are_kept_or_reported() {
+    let given = json!({
+        "type": "oauth", "validIssuerUri": "i", "jwksEndpointUri": "https://id/keys", "checkAudience": true, "clientId": "k",
+        "userNameClaim": "['user'].['name']", "userNamePrefix": "p-", "fallbackUserNameClaim": "client_id",
+        "fallbackUserNamePrefix": "c-", "groupsClaim": "$.realm_access.roles",
+        "tlsTrustedCertificates": [{"secretName": "company", "certificate": "ca.crt"}],
+    });
+    let mut expected = json!({
+        "issuer": "i", "jwksUri": "https://id/keys", "audience": ["k"], "userNameClaim": "[user].[name]",
+        "userNamePrefix": "p-", "fallbackUserNameClaim": "client_id", "fallbackUserNamePrefix": "c-",
+        "groupsClaim": "[realm_access].[roles]", "caSecret": "company",
+    });
+    let (oauth, conversion) = oauth_of(&given, Target::default());
+    assert_eq!((&oauth, conversion.count(Severity::Security)), (&expected, 0));
+    let (oauth, conversion) = oauth_of(&given, new_namespace());
+    assert!(oauth["caSecret"] == "a-strimzi-company" && conversion.commands.concat().contains("get secret company"));
+
+    // Each change, and the JSON pointer of what it removes from the result.
+    for (field, value, lost) in [
+        ("tlsTrustedCertificates", json!([{"secretName": "company", "pattern": "*.crt"}]), "/caSecret"),
+        ("groupsClaim", json!("$..roles"), "/groupsClaim"),
+        ("groupsClaimDelimiter", json!(","), "/groupsClaimDelimiter"),
+        ("userNamePrefix", json!("${env:PREFIX}"), "/issuer"),
+        ("userNameClaim", Value::Null, "/issuer"),
+    ] {
+        let mut changed = given.clone();
+        changed[field] = value;
+        let (oauth, conversion) = oauth_of(&changed, Target::default());
+        assert!(oauth.pointer(lost).is_none() && conversion.count(Severity::Security) > 0, "{field}: {conversion:?}");
+        assert_eq!(oauth.is_null(), lost == "/issuer", "{field}");
+    }
+
+    let custom = |handler: &str, jaas: &str, mut settings: Value| {
+        settings["sasl.enabled.mechanisms"] = json!("OAUTHBEARER");
+        settings["oauthbearer.sasl.server.callback.handler.class"] = json!(handler);
+        settings["oauthbearer.sasl.jaas.config"] = json!(format!("Module required {jaas};"));
+        oauth_of(&json!({"type": "custom", "sasl": true, "listenerConfig": settings}), Target::default())
+    };
+    let jaas = r#"oauth.valid.issuer.uri="i" oauth.jwks.endpoint.uri="https://id/keys" oauth.check.audience="true"
+        oauth.client.id="k" oauth.username.claim="[user].[name]" oauth.username.prefix="p-"
+        oauth.fallback.username.claim="client_id" oauth.fallback.username.prefix="c-"
+        oauth.groups.claim="$['realm_access']['roles']" oauth.ssl.truststore.location="/mnt/ca.crt""#;
+    let (oauth, conversion) =
+        custom("io.strimzi.kafka.oauth.server.JaasServerOauthValidatorCallbackHandler", jaas, json!({}));
+    expected.as_object_mut().unwrap().remove("caSecret");
+    assert_eq!(oauth, expected);
+    assert!(conversion.findings.iter().any(|finding| finding.message.contains("oauth.caSecret")));
+    let settings = json!({
+        "sasl.oauthbearer.jwks.endpoint.url": "https://id/keys", "sasl.oauthbearer.expected.issuer": "i",
+        "sasl.oauthbearer.sub.claim.name": "email",
+    });
+    let handler = "org.apache.kafka.common.security.oauthbearer.OAuthBearerValidatorCallbackHandler";
+    assert_eq!(custom(handler, "", settings).0["userNameClaim"], "email");
+}
+
 #[test]
 fn two_secrets_are_not_copied_to_one() {
     let listeners = "internal, tls: true}, {name: b, port: 9093, type: internal, tls: true, \
