@@ -17,6 +17,18 @@ fn check(producers: &ProducerStateManager, header: &BatchHeader) -> Result<Optio
     producers.check(BatchOrigin::Client(TransactionVersion::V1), header, Planted::default())
 }
 
+/// The coordinator takes a refused marker for obsolete, and would end the transaction before the first marker is replicated.
+#[test]
+fn a_marker_is_written_again_unless_the_next_transaction_has_begun() {
+    let producer = ProducerIdAndEpoch { id: 9, epoch: 3 };
+    let marker = TransactionMarker { producer, coordinator_epoch: 0, is_commit: true, version: TransactionVersion::V2 };
+    let mut state = ProducerStateEntry::new(producer.epoch);
+    assert!(check_marker(&state, &marker, Planted::default()).is_ok());
+    assert!(check_marker(&state, &marker, Planted { bug: Some(PlantedBug::RepeatedMarkersRefused) }).is_err());
+    state.transaction_first_offset = 5;
+    assert!(check_marker(&state, &marker, Planted::default()).is_err());
+}
+
 #[test]
 fn the_last_five_batches_are_duplicates_and_older_ones_out_of_order() {
     let mut producers = ProducerStateManager::default();

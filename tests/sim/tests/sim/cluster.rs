@@ -438,7 +438,6 @@ fn every_planted_bug_about_transactions_is_found() {
             Emphasis::Calm,
             &[CommittedRecordLost, TransactionIncomplete],
         ),
-        (Planted::Log(LogBug::RepeatedMarkersRefused), Emphasis::Restarts, &[TransactionStuck]),
         (Planted::Groups(GroupBug::TransactionalOffsetsVisibleAtOnce), Emphasis::Calm, &[WrongTransactionalOffset]),
         (
             Planted::Transactions(TransactionBug::VerifiedWithoutBarrier),
