@@ -101,7 +101,7 @@ kind-down: ## Removes the cluster of `make kind` with its records.
 # Images with the programs of `make test`. This version is the last, so that its programs stay in the build folder.
 .PHONY: e2e-images
 e2e-images: setup-images
-	$(if $(E2E_REGISTRY),tools/setup/install registry)
+	$(if $(E2E_REGISTRY)$(findstring accounts,$(ARGS)),tools/setup/install registry)
 	$(if $(filter --include-ignored --ignored,$(ARGS))$(findstring volume,$(ARGS))$(findstring grows,$(ARGS)),tools/setup/install monitoring)
 	$(if $(E2E_CONNECT),tools/setup/install connect)
 	$(if $(E2E_DISASTER),tools/setup/install streams)

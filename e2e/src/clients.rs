@@ -16,6 +16,7 @@ use tokio::process::Command;
 
 use crate::cluster::Cluster;
 use crate::command::output;
+use crate::wait::until;
 use crate::{network, tools};
 
 /// A JVM starts within 2 s, or within 10 s while compilers run. The first rebalance of a group takes another 3 s.
@@ -23,6 +24,8 @@ const TIMEOUT: Duration = Duration::from_mins(2);
 /// kcat's timeout for metadata. A connection that is opened while kube-proxy changes its rules hangs until librdkafka gives
 /// up on it, after 30 s.
 const KCAT_METADATA_SECONDS: &str = "45";
+/// Where the pod of a ServiceAccount mounts its files.
+const POD_FOLDER: &str = "/var/run/odradek";
 
 /// Clients with one bootstrap address.
 pub struct Clients<'a> {
@@ -31,6 +34,8 @@ pub struct Clients<'a> {
     jars: PathBuf,
     /// The files in the Secret of a User.
     files: Option<TempDir>,
+    /// Whether the files are links into a pod, which the clients also see in [`POD_FOLDER`].
+    is_in_pod: bool,
     /// The number of the node whose network the clients use; `None` for the network of this machine.
     node: Option<u8>,
 }
@@ -41,7 +46,7 @@ impl<'a> Clients<'a> {
         command.arg("--jars");
         let jars = PathBuf::from(output(command, TIMEOUT).await?.trim_end());
         ensure!(jars.is_dir(), "Apache Kafka's jars are missing: run tools/setup/install clients");
-        Ok(Self { cluster, bootstrap: bootstrap.to_owned(), jars, files: None, node: Some(1) })
+        Ok(Self { cluster, bootstrap: bootstrap.to_owned(), jars, files: None, is_in_pod: false, node: Some(1) })
     }
 
     /// Clients that know nothing but the files in the Secret of a User.
@@ -55,6 +60,25 @@ impl<'a> Clients<'a> {
         let bootstrap = data.get("bootstrap-servers").context("the Secret has no bootstrap-servers")?;
         let clients = Self::new(cluster, std::str::from_utf8(&bootstrap.0)?).await?;
         Ok(Self { files: Some(files), ..clients })
+    }
+
+    /// Clients that know nothing but the files that the kubelet projects into a pod with the image `odradek-pause`. Waits until
+    /// that pod runs.
+    pub async fn of_pod(cluster: &'a Cluster, namespace: &str, pod: &str) -> Result<Self> {
+        let uid = Api::<Pod>::namespaced(cluster.client(), namespace).get(pod).await?.metadata.uid.unwrap_or_default();
+        let folder = until("the pod has its files", TIMEOUT, async || {
+            let processes = cluster.processes_in_pod(&uid, "pause").into_iter();
+            let mut folders = processes.map(|id| PathBuf::from(format!("/proc/{id}/root{POD_FOLDER}")));
+            folders.find(|folder| folder.exists()).context("no process of the pod has them")
+        })
+        .await?;
+        let files = tempfile::tempdir()?;
+        for entry in std::fs::read_dir(&folder)? {
+            let entry = entry?;
+            std::os::unix::fs::symlink(entry.path(), files.path().join(entry.file_name()))?;
+        }
+        let clients = Self::new(cluster, &std::fs::read_to_string(folder.join("bootstrap-servers"))?).await?;
+        Ok(Self { files: Some(files), is_in_pod: true, ..clients })
     }
 
     /// The same clients outside of the cluster, with the network of this machine and another bootstrap address.
@@ -84,6 +108,13 @@ impl<'a> Clients<'a> {
     /// Any program, in the network of the clients and in the folder with their files.
     pub fn command(&self, program: impl AsRef<OsStr>) -> Result<Command> {
         let mut command = match self.node {
+            // The command has its own mount namespace.
+            Some(node) if self.is_in_pod => {
+                let mut shell = self.cluster.client_command_on(node, "/bin/sh")?;
+                let script = "mount -t tmpfs tmpfs /var/run; ln -s \"$PWD\" \"$0\"; exec \"$@\"";
+                shell.args(["-ec", script, POD_FOLDER]).arg(program);
+                shell
+            }
             Some(node) => self.cluster.client_command_on(node, program)?,
             None => Command::new(program),
         };
@@ -106,6 +137,9 @@ impl<'a> Clients<'a> {
     pub fn java_without_settings(&self, class: &str) -> Result<Command> {
         let mut command = self.command(tools::system("java")?)?;
         let logging = odradek_harness::checkout().join("tools/setup/jars/log4j2.xml");
+        if self.is_in_pod {
+            command.arg(format!("-Dorg.apache.kafka.sasl.oauthbearer.allowed.urls=file://{POD_FOLDER}/token"));
+        }
         command
             .args(["-Xmx256m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-Xshare:auto"])
             .arg(format!("-Dlog4j2.configurationFile={}", logging.display()))

@@ -271,6 +271,13 @@ impl Cluster {
         }
     }
 
+    /// Kills the API server, or starts it again. Only for our own nodes.
+    pub async fn set_api_server_running(&self, is_running: bool) -> Result<()> {
+        let mut plane = self.own().context("the control plane is not on this machine")?.plane.lock().await;
+        plane.stop_api_server();
+        if is_running { plane.start_api_server().await } else { Ok(()) }
+    }
+
     /// Deletes the data of etcd and starts a new control plane, which the nodes join. They keep their images and the
     /// folders of their volumes. Only for our own nodes.
     pub async fn lose_control_plane(&self) -> Result<()> {

@@ -116,7 +116,8 @@ impl<'a> Load<'a> {
         self.consumer.check_running()
     }
 
-    fn check_no_errors(&self) -> Result<()> {
+    /// Fails if a client has reported an error.
+    pub fn check_no_errors(&self) -> Result<()> {
         let errors = lock(&self.events).errors.clone();
         ensure!(
             errors.is_empty(),

@@ -197,6 +197,7 @@ pub async fn object(cluster: &Cluster, namespace: &str, kind: &str, name: &str) 
     let (api, plural) = match kind {
         "pod" => ("api/v1", "pods"),
         "pvc" => ("api/v1", "persistentvolumeclaims"),
+        "configmap" => ("api/v1", "configmaps"),
         "service" => ("api/v1", "services"),
         "statefulset" => ("apis/apps/v1", "statefulsets"),
         "lease" => ("apis/coordination.k8s.io/v1", "leases"),

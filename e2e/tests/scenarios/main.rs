@@ -38,6 +38,7 @@ mod rest_proxy;
 mod scaling;
 mod schema_registry;
 mod secured;
+mod service_accounts;
 mod settings;
 mod tenants;
 mod three_brokers;
@@ -133,6 +134,8 @@ const SCENARIOS: &[Scenario] = scenarios![
     // For names with "disaster", `make e2e` prepares the same as for "connect" and "registry", and MinIO and Kafka Streams.
     HostAddress Long disaster::a_wrong_retention_is_no_disaster,
     OwnComponents Long disaster::applications_continue_after_a_disaster,
+    // For names with "accounts", `make e2e` installs a recent librdkafka.
+    OwnComponents Long service_accounts::pods_log_in_as_their_service_accounts,
     ApiServer Long mistakes::every_mistake_can_be_corrected,
     LocalNodes Long outage_status::the_status_says_what_is_lost,
     LocalNodes Long many::failing_clusters_delay_no_other,
@@ -178,6 +181,9 @@ const RIGHTS_WITHOUT_REQUESTS: &[&str] = &[
     "create odradek.dev/users",
     "patch odradek.dev/users",
     "delete odradek.dev/users",
+    // For Teams, which the operator's own tests cover.
+    "get odradek.dev/teams",
+    "patch odradek.dev/teams/status",
     // For Kafka Connect, which long scenarios and the operator's own tests cover.
     "get odradek.dev/connects",
     "get odradek.dev/connectors",

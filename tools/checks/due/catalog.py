@@ -279,6 +279,7 @@ SCENARIOS = {
     "services": ("a_console", "through_a_restart", "for_tenants"),
     "connect": ("connect",),
     "disaster": ("disaster",),
+    "accounts": ("service_accounts",),
 }
 
 
