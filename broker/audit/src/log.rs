@@ -345,6 +345,11 @@ impl<K: AllowanceHolder> AuditLog<K> {
         if is_flood { wait_ms } else { 0 }
     }
 
+    /// The milliseconds for which a holder that floods the log has to be throttled.
+    pub fn throttle_ms(&mut self, holder: &K, now: Now) -> i64 {
+        if self.uses.memory.used_by(holder) >= FLOOD_BYTES { self.rate.wait_ms(holder, now.monotonic) } else { 0 }
+    }
+
     fn push_charged(&mut self, holder: &K, kind: EventType, fields: Fields, now: Now) -> bool {
         self.rate.charge(holder, weight(fields.as_str().len()), now.monotonic);
         self.others.push(Some(holder), kind, fields, now.wall_ms)

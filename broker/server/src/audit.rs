@@ -22,6 +22,7 @@ use odradek_model::{BrokerId, ClusterId, Planted, Principal};
 use odradek_net::{ConnectionContext, Flow};
 use odradek_peers::PRIVATE_LISTENER;
 use odradek_platform::clock::{Clock, Random};
+use odradek_security::service_account;
 use odradek_wire::{ApiKey, ErrorCode};
 use parking_lot::Mutex;
 use serde::Deserialize;
@@ -123,7 +124,10 @@ impl Requester<'_> {
     fn holder(self) -> Flow {
         let principal = self.connection.principal();
         let is_anonymous = principal.kind == Principal::USER && principal.name == Principal::ANONYMOUS_NAME;
-        Flow::new((!is_anonymous).then_some(principal), self.connection.address.ip())
+        // A tenant can create many ServiceAccounts, so a whole namespace counts as one account.
+        let of_pod = principal.name.rsplit_once(':').filter(|_| principal.name.starts_with(service_account::PREFIX));
+        let namespace = of_pod.map(|(namespace, _)| Principal::user(format!("{namespace}:*")));
+        Flow::new(namespace.as_ref().or((!is_anonymous).then_some(principal)), self.connection.address.ip())
     }
 }
 
@@ -287,6 +291,11 @@ impl Audit {
     /// Records a login with this mechanism.
     pub(crate) fn record_login(&self, connection: &ConnectionContext, mechanism: &'static str) {
         self.record_use(connection, &login(EventType::Login, mechanism, connection), 0);
+        // Otherwise a client could escape its throttle with a new connection.
+        if let Some(active) = self.active.as_ref().filter(|_| self.logs_uses(connection)) {
+            let throttle_ms = active.update(|log, now| log.throttle_ms(&Requester::from(connection).holder(), now));
+            connection.throttle.throttle(throttle_ms.min(MAX_THROTTLE_MS));
+        }
     }
 
     /// Records a failed login. `user` must be `None` unless the broker knows that user, since a client may have sent its

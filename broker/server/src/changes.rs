@@ -58,3 +58,19 @@ fn listed<T: Display>(items: impl IntoIterator<Item = T>) -> String {
     }
     text
 }
+
+/// Like [`listed`], but complete: each part is for a line of its own. Otherwise a client could hide an item behind many others. An
+/// empty list has one empty part.
+fn in_parts<T: Display>(items: impl IntoIterator<Item = T>) -> Vec<String> {
+    /// Below the length at which a text is cut.
+    const PART_BYTES: usize = 380;
+    let mut parts = vec![String::new()];
+    for item in items.into_iter().map(|item| item.to_string()) {
+        match parts.last_mut() {
+            Some(last) if last.is_empty() => *last = item,
+            Some(last) if last.len() + item.len() < PART_BYTES => last.extend([", ", &item]),
+            _ => parts.push(item),
+        }
+    }
+    parts
+}

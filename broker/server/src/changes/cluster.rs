@@ -9,7 +9,7 @@ use odradek_wire::messages::{
     UnregisterBrokerRequest, UnregisterBrokerResponse, UpdateFeaturesRequest, UpdateFeaturesResponse,
 };
 
-use super::{Changes, Rejection, listed};
+use super::{Changes, Rejection, in_parts, listed};
 use crate::audit::{ChangeSet, Resource, Results};
 
 /// The key of an election for all partitions. No topic has this name.
@@ -23,8 +23,9 @@ impl Changes for ElectLeadersRequest {
             return changes.add(&Resource::new("cluster", CLUSTER_NAME).with_key(&ALL_TOPICS), &election);
         };
         for topic in topics {
-            let details = election.clone().text("partitions", &listed(&topic.partitions));
-            changes.add(&Resource::topic(&topic.topic, image), &details);
+            for part in in_parts(&topic.partitions) {
+                changes.add(&Resource::topic(&topic.topic, image), &election.clone().text("partitions", &part));
+            }
         }
     }
 
@@ -61,8 +62,9 @@ impl Changes for AlterPartitionReassignmentsRequest {
             None => format!("{}:cancel", partition.partition_index),
         };
         for topic in &self.topics {
-            let details = Fields::default().text("replicas", &listed(topic.partitions.iter().map(target)));
-            changes.add(&Resource::topic(&topic.name, image), &details);
+            for part in in_parts(topic.partitions.iter().map(target)) {
+                changes.add(&Resource::topic(&topic.name, image), &Fields::default().text("replicas", &part));
+            }
         }
     }
 

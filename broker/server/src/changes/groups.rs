@@ -8,7 +8,7 @@ use odradek_wire::messages::{
     OffsetDeleteResponse,
 };
 
-use super::{Changes, Rejection, listed};
+use super::{Changes, Rejection, in_parts};
 use crate::audit::{ChangeSet, Resource, Results};
 
 /// Adds the change of a group's offsets in one topic, which is also its key.
@@ -43,8 +43,9 @@ impl Changes for DeleteGroupsRequest {
 impl Changes for OffsetDeleteRequest {
     fn describe(&self, _image: &Image, changes: &mut ChangeSet) {
         for topic in &self.topics {
-            let partitions = listed(topic.partitions.iter().map(|partition| partition.partition_index));
-            add_offsets(&self.group_id, &topic.name, &Fields::default().text("partitions", &partitions), changes);
+            for partitions in in_parts(topic.partitions.iter().map(|partition| partition.partition_index)) {
+                add_offsets(&self.group_id, &topic.name, &Fields::default().text("partitions", &partitions), changes);
+            }
         }
     }
 
@@ -63,9 +64,11 @@ impl Changes for OffsetDeleteRequest {
 impl Changes for AlterShareGroupOffsetsRequest {
     fn describe(&self, _image: &Image, changes: &mut ChangeSet) {
         for topic in &self.topics {
-            let offsets =
-                listed(topic.partitions.iter().map(|one| format!("{}:{}", one.partition_index, one.start_offset)));
-            add_offsets(&self.group_id, &topic.topic_name, &Fields::default().text("offsets", &offsets), changes);
+            for offsets in
+                in_parts(topic.partitions.iter().map(|one| format!("{}:{}", one.partition_index, one.start_offset)))
+            {
+                add_offsets(&self.group_id, &topic.topic_name, &Fields::default().text("offsets", &offsets), changes);
+            }
         }
         // The request creates the group if it is missing.
         if self.topics.is_empty() {

@@ -42,7 +42,9 @@ pub(super) fn loggable_value<'a>(kind: ConfigResourceType, name: &str, value: &'
     } else if value.contains("://") {
         value.parse::<Uri>().map_or(HIDDEN.into(), |url| printable(&url).into())
     } else {
-        value.into()
+        // The brokers ignore this padding, which could push the value out of its line.
+        let words = value.split_whitespace().collect::<Vec<_>>().join(" ");
+        words.parse::<i64>().map_or(words, |number| number.to_string()).into()
     }
 }
 

@@ -14,7 +14,7 @@ use odradek_wire::messages::{
 use uuid::Uuid;
 
 use super::settings::loggable_value;
-use super::{Changes, Rejection, listed};
+use super::{Changes, Rejection, in_parts};
 use crate::audit::{ChangeSet, Resource, Results};
 
 impl Changes for CreateTopicsRequest {
@@ -29,12 +29,14 @@ impl Changes for CreateTopicsRequest {
             if topic.replication_factor > 0 {
                 details = details.number("replicationFactor", topic.replication_factor);
             }
-            let settings = listed(topic.configs.iter().filter_map(|setting| {
+            let settings = in_parts(topic.configs.iter().filter_map(|setting| {
                 let value = loggable_value(ConfigResourceType::Topic, &setting.name, setting.value.as_deref()?);
                 Some(format!("{}={value}", setting.name))
             }));
-            let details = details.optional_text("settings", Some(&*settings).filter(|all| !all.is_empty()));
-            changes.add(&Resource::new("topic", &topic.name), &details);
+            for part in settings {
+                let details = details.clone().optional_text("settings", Some(&*part).filter(|part| !part.is_empty()));
+                changes.add(&Resource::new("topic", &topic.name), &details);
+            }
         }
     }
 
@@ -117,8 +119,11 @@ impl Changes for CreatePartitionsRequest {
 impl Changes for DeleteRecordsRequest {
     fn describe(&self, image: &Image, changes: &mut ChangeSet) {
         for topic in &self.topics {
-            let offsets = listed(topic.partitions.iter().map(|one| format!("{}:{}", one.partition_index, one.offset)));
-            changes.add(&Resource::topic(&topic.name, image), &Fields::default().text("offsets", &offsets));
+            for offsets in
+                in_parts(topic.partitions.iter().map(|one| format!("{}:{}", one.partition_index, one.offset)))
+            {
+                changes.add(&Resource::topic(&topic.name, image), &Fields::default().text("offsets", &offsets));
+            }
         }
     }
 
@@ -148,10 +153,14 @@ impl Changes for WriteTxnMarkersRequest {
             for topic in &marker.topics {
                 let details = Fields::default()
                     .text("marker", if marker.transaction_result { "commit" } else { "abort" })
-                    .number("producerId", marker.producer_id)
-                    .text("partitions", &listed(&topic.partition_indexes));
+                    .number("producerId", marker.producer_id);
                 let key = format!("{} {}", marker.producer_id, topic.name);
-                changes.add(&Resource::topic(&topic.name, image).with_key(&key), &details);
+                for part in in_parts(&topic.partition_indexes) {
+                    changes.add(
+                        &Resource::topic(&topic.name, image).with_key(&key),
+                        &details.clone().text("partitions", &part),
+                    );
+                }
             }
         }
     }

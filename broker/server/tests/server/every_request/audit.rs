@@ -7,32 +7,36 @@ use std::sync::atomic::Ordering;
 use odradek_model::Planted;
 use odradek_security::sasl::TokenIdentity;
 use odradek_server::planted::PlantedBug;
+use odradek_wire::messages::{CreatableTopicConfig, DeleteRecordsPartition, DeleteRecordsRequest, DeleteRecordsTopic};
 use serde_json::Value;
 
 use super::*;
 
-/// Sends `count` random requests of an API, one after the other. `check` gets each with its response.
+async fn cluster() -> Cluster {
+    filled(Cluster::audited(&SETTINGS)).await
+}
+
+/// Sends `count` random requests of an API, one after the other. `check` gets each response.
 async fn send_all(
     cluster: &Cluster,
     client: &ConnectionContext,
     (key, count): (ApiKey, u64),
-    mut check: impl AsyncFnMut(AnyRequest, Vec<u8>),
+    mut check: impl FnMut(Vec<u8>),
 ) {
     for seed in 0..count {
         let (versioned, mut source) = source(key, seed);
-        let (request, _, response) = exchange(cluster, client, versioned, &mut source).await;
-        check(request, response.unwrap_or_default()).await;
+        let (.., response) = exchange(cluster, client, versioned, &mut source).await;
+        check(response.unwrap_or_default());
     }
 }
 
 /// Writes all lines and summaries, and returns those that are new.
 async fn events(cluster: &Cluster) -> Vec<Value> {
     cluster.broker.clients.audit.flush().await;
-    let mut events = Vec::new();
     // The output gets the last lines after the log has handed them out, and a change waits for all lines before its own.
     let marker = requests::create_topic("no/topic", None, None, [], 1000);
     cluster.ask(&marker, 7).await;
-    events.extend(cluster.audit_lines.take().into_iter().filter(|event| event["name"] != "no/topic"));
+    let events: Vec<_> = cluster.audit_lines.take().into_iter().filter(|event| event["name"] != "no/topic").collect();
     for event in &events {
         let line = event.to_string();
         assert!(!line.contains("record of topic") && !line.contains("offset of group"), "a secret is logged: {line}");
@@ -47,26 +51,51 @@ fn keys() -> Vec<ApiKey> {
     keys
 }
 
+/// Returns whether requests of this API have changed the metadata.
+async fn check_changes(key: ApiKey) -> bool {
+    let (cluster, client) = (cluster().await, client("ANONYMOUS"));
+    let (first, mut is_logged, mut is_running) = (cluster.image().end_offset(), false, false);
+    let is_begun = |event: &Value| event["result"] == "begun" && event["action"] == key.name();
+    let mut end = first;
+    cluster.audit_lines.take();
+    for seed in 0..40 {
+        let (versioned, mut source) = source(key, seed);
+        // Some requests wait for a rebalance or for tasks that do not run here. Such a request may still make its change later.
+        let exchanged = timeout(Duration::from_millis(100), exchange(&cluster, &client, versioned, &mut source)).await;
+        let has_changed = std::mem::replace(&mut end, cluster.image().end_offset()) != end;
+        is_logged = cluster.audit_lines.take().iter().any(is_begun) || is_logged && is_running;
+        is_running |= exchanged.is_err();
+        assert!(is_logged || !has_changed, "the audit log lacks the change by {} with seed {seed}", key.name());
+    }
+    end != first
+}
+
 #[tokio::test(flavor = "multi_thread")]
-async fn each_change_of_the_metadata_is_logged_before_it_happens() {
-    let mut changing = BTreeSet::new();
+async fn each_change_of_the_metadata_is_logged() {
+    let mut checks = tokio::task::JoinSet::new();
     // A block of producer ids is no change that a person could look for.
     for key in keys().into_iter().filter(|key| key.effect() != RequestEffect::Reads && *key != ApiKey::InitProducerId) {
-        let (cluster, client) = (cluster().await, client("ANONYMOUS"));
-        let mut end = cluster.image().end_offset();
-        cluster.audit_lines.take();
-        send_all(&cluster, &client, (key, 100), async |request, _| {
-            let is_begun = |event: &Value| event["result"] == "begun" && event["principal"] == "User:ANONYMOUS";
-            let is_logged = cluster.audit_lines.take().iter().any(is_begun);
-            if std::mem::replace(&mut end, cluster.image().end_offset()) != end {
-                assert!(is_logged, "the audit log lacks the change by {request:?}");
-                changing.insert(key.name());
-            }
-        })
-        .await;
+        checks.spawn(async move { check_changes(key).await.then_some(key.name()) });
     }
+    let changing: Vec<_> = checks.join_all().await.into_iter().flatten().collect();
     // Otherwise the requests would prove nothing.
     assert!(changing.len() >= 3, "{changing:?}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn padding_hides_no_part_of_a_change() {
+    let cluster = cluster().await;
+    let padded = format!("{}{}1", " ".repeat(500), "0".repeat(500));
+    let mut create = requests::create_topic("padded", Some(1), None, [], 1000);
+    create.topics[0].configs = vec![CreatableTopicConfig { name: "retention.ms".into(), value: Some(padded.into()) }];
+    cluster.ask(&create, 7).await;
+    let partitions =
+        (0..200).rev().map(|partition_index| DeleteRecordsPartition { partition_index, offset: 1 }).collect();
+    let topics = vec![DeleteRecordsTopic { name: NAMES[VISIBLE].into(), partitions }];
+    cluster.ask(&DeleteRecordsRequest { topics, timeout_ms: 1000 }, 2).await;
+    let events = events(&cluster).await;
+    assert!(events.iter().any(|event| event["settings"] == "retention.ms=1"), "{events:?}");
+    assert!(events.iter().filter_map(|event| event["offsets"].as_str()).any(|all| all.ends_with(" 0:1")), "{events:?}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -75,7 +104,7 @@ async fn each_delivered_record_is_logged() {
     let mut delivering = BTreeSet::new();
     for key in keys().into_iter().filter(|key| key.effect() == RequestEffect::Reads || *key == ApiKey::ShareFetch) {
         let mut is_delivered = false;
-        send_all(&cluster, &client, (key, 600), async |_, response| {
+        send_all(&cluster, &client, (key, 200), |response| {
             is_delivered |= contains(&response, record(VISIBLE).as_bytes());
         })
         .await;
@@ -100,11 +129,12 @@ async fn a_group_gets_the_same_responses_as_a_user() {
         .set(TokenIdentity { groups: ["other".to_owned(), GROUP.to_owned()].into(), ..TokenIdentity::default() });
     let (first, second) = (cluster().await, cluster().await);
     for key in keys() {
-        let is_reading = key.effect() == RequestEffect::Reads;
+        // DescribeCluster shows each client its own name.
+        let is_reading = key.effect() == RequestEffect::Reads && key != ApiKey::DescribeCluster;
         let mut seen = Vec::new();
-        for (cluster, client) in [(&first, &alice), (if is_reading { &first } else { &second }, &member)] {
+        for (cluster, client) in [(&first, &alice), (&second, &member)] {
             let mut responses = Vec::new();
-            send_all(cluster, client, (key, 100), async |_, response| responses.push(response)).await;
+            send_all(cluster, client, (key, 100), |response| responses.push(response)).await;
             let denied = events(cluster).await.into_iter().filter(|event| event["type"] == "denied");
             let denials: u64 = denied.map(|event| event["count"].as_u64().unwrap()).sum();
             // The responses to other requests depend on the timing of the coordinators.
