@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 //! Shared context of all reconciliations: clients, caches, images, metrics, back-off and events.
 
+pub mod acl_changes;
 pub mod balancing_rounds;
 pub mod certificate_checks;
 pub mod grants;
@@ -25,6 +26,7 @@ use odradek_plan::managed::deletion::SUCCESSOR_WAIT;
 use parking_lot::Mutex;
 use tracing::warn;
 
+use self::acl_changes::AclChanges;
 use self::balancing_rounds::BalancingRounds;
 use self::certificate_checks::CertificateChecks;
 use self::grants::Grants;
@@ -77,6 +79,8 @@ pub struct Context {
     pub connect_workers: ConnectWorkers,
     /// The growth of namespaces with limits.
     pub grants: Grants,
+    /// The recent changes of ACLs by each tenant.
+    pub acl_changes: AclChanges,
     /// The users that the brokers may know.
     pub known_users: KnownUsers,
     /// The Secrets that Users are creating, until the watch reports them. That event needs no second reconciliation.
@@ -123,6 +127,7 @@ impl Context {
             connectors: Cache::default(),
             connect_workers: ConnectWorkers::default(),
             grants: Grants::default(),
+            acl_changes: AclChanges::default(),
             known_users: KnownUsers::default(),
             expected_secrets: Mutex::default(),
             certificate_checks: CertificateChecks::default(),

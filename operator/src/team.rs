@@ -4,7 +4,7 @@
 //! The access of a deleted Team ends in the same pass as the access of deleted Users, in [`crate::user::known_users`].
 
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use kube::api::Api;
 use kube::runtime::controller::Action;
@@ -109,13 +109,23 @@ async fn manage(
             view.map_or(Observation::Failed, |view| observe(&desired, &view, None, &[])),
         ));
     }
-    // A tenant cannot remove the denials of an administrator's Team that was just deleted.
-    if let Some(former) = listed.filter(|former| holder.is_tenant() && *former == holder.cluster.namespace) {
-        known_teams::revoke(Holder { namespace: former, ..holder }, context).await?;
+    if holder.is_tenant() {
+        context.acl_changes.check(holder.namespace, Instant::now())?;
+        match listed {
+            None => team::check_takeover(&holder, &kafka.user(holder.cluster, holder.name).await?, cluster)?,
+            // A tenant cannot remove the denials of an administrator's Team that was just deleted.
+            Some(former) if former == holder.cluster.namespace => {
+                known_teams::revoke(Holder { namespace: former, ..holder }, context).await?;
+            }
+            Some(_) => {}
+        }
     }
     // Before the first change in Kafka, so that no deletion leaves access behind.
     known_users::record_team(holder, context).await?;
-    if let Some(note) = team::apply(holder, |_| desired.acls.clone(), kafka).await? {
+    if let Some((count, note)) = team::apply(holder, |_| desired.acls.clone(), kafka).await? {
+        if holder.is_tenant() {
+            context.acl_changes.add(holder.namespace, count, Instant::now());
+        }
         context.metrics.count_write(KIND);
         info!(cluster = holder.cluster.name, namespace = holder.cluster.namespace, "{note}");
         if team::is_applied(own) {

@@ -180,8 +180,27 @@ pub fn obstacles(desired: &DesiredUser, cluster: &ReferencedCluster) -> Vec<Vali
     plan::no_authorization(desired, cluster.has_authorization).into_iter().chain(no_groups).collect()
 }
 
-/// Gives a group the access control lists that `wanted` derives from the present ones. Returns a description of the changes, if
-/// there are any.
+/// Checks that a tenant's first Team for a group would remove no permission outside of the tenant's prefixes.
+///
+/// # Errors
+/// Fails if the group has such a permission, which an administrator must have created.
+pub fn check_takeover(holder: &Holder<'_>, present: &UserView, cluster: &ReferencedCluster) -> Result<(), UserOutcome> {
+    let mut foreign = present
+        .acls
+        .iter()
+        .flatten()
+        .filter(|acl| acl.permission == Permission::Allow && !holder.may_have(acl, cluster));
+    let Some(acl) = foreign.next() else { return Ok(()) };
+    let message = format!(
+        "{} has a permission on a {:?} outside of this namespace's prefixes, which this Team would remove; ask an administrator to \
+         delete it, or to create the Team in namespace {}",
+        holder.name, acl.resource, holder.cluster.namespace
+    );
+    Err(UserOutcome::Rejected { reason: "GroupInUse", message })
+}
+
+/// Gives a group the access control lists that `wanted` derives from the present ones. Returns the number of changes with their
+/// description, if there are any.
 ///
 /// # Errors
 /// Fails if the brokers cannot be reached or reject a request. The changes made before the error remain.
@@ -189,7 +208,7 @@ pub async fn apply(
     holder: Holder<'_>,
     wanted: impl FnOnce(&BTreeSet<Acl>) -> BTreeSet<Acl>,
     kafka: &dyn Kafka,
-) -> Result<Option<String>, KafkaError> {
+) -> Result<Option<(usize, String)>, KafkaError> {
     let Some(present) = kafka.user(holder.cluster, holder.name).await?.acls else { return Ok(None) };
     let mut acls = wanted(&present);
     if holder.is_tenant() {
@@ -201,7 +220,8 @@ pub async fn apply(
         return Ok(None);
     }
     kafka.alter_user(holder.cluster, holder.name, &changes).await?;
-    Ok(Some(format!("{}: {}", holder.name, plan::describe(&changes, &view))))
+    let count = changes.created_acls.len() + changes.deleted_acls.len();
+    Ok(Some((count, format!("{}: {}", holder.name, plan::describe(&changes, &view)))))
 }
 
 /// What a tenant's group keeps of these access control lists while its Team is invalid or unreadable. Otherwise a tenant could

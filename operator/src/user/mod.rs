@@ -14,7 +14,7 @@ mod service_account;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use k8s_openapi::api::core::v1::Secret;
 use kube::api::Api;
@@ -213,6 +213,10 @@ async fn manage(
     if let Some(waiting) = status::waiting_for_authorization(cluster).filter(|_| is_withheld) {
         return Err(waiting);
     }
+    // An unchanged User must still get its certificate renewed.
+    if !status::is_reconciled(user) {
+        context.acl_changes.check(&user.namespace().unwrap_or_default(), Instant::now())?;
+    }
     let desired = &valid.desired;
     let written;
     let (mut awaits_trust, mut pending) = (false, None);
@@ -365,6 +369,10 @@ async fn alter(
     let (view, note) = reconcile::apply(valid, credential, &*context.kafka).await?;
     if let Some(note) = note {
         let ValidatedUser { cluster, desired } = valid;
+        if let Some(tenant) = user.namespace().filter(|namespace| *namespace != cluster.namespace) {
+            let count = view.acls.as_ref().map_or(0, |present| present.symmetric_difference(&desired.acls).count());
+            context.acl_changes.add(&tenant, count, Instant::now());
+        }
         context.metrics.count_write(KIND);
         info!(user = desired.name, cluster = cluster.name, namespace = cluster.namespace, "{note}");
         // The status shows the creation of a user that the brokers did not know.

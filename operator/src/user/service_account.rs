@@ -24,7 +24,7 @@ use crate::context::Context;
 /// outcome of the reconciliation.
 pub(super) async fn check_exists(user: &User, state: &ClusterState, context: &Context) -> Result<(), UserOutcome> {
     let key = validate::cluster_key(user);
-    let is_active = reference::pause(user.spec.paused, &key, state).is_none() && state.reachable(&key).is_ok();
+    let is_active = reference::pause(None, &key, state).is_none() && state.reachable(&key).is_ok();
     if user.spec.authentication.type_ != AuthenticationType::ServiceAccount || !is_active {
         return Ok(());
     }

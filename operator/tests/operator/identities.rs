@@ -17,6 +17,7 @@ use odradek_security::acl::Permission;
 use serde_json::{Value, json};
 
 use crate::scenario::scenario;
+use crate::support::users::FakeUser;
 use crate::support::{PATIENCE, TestEnvironment, condition, small_cluster, start_api_server, until, until_cached};
 use crate::users::{AUTHORIZATION, DONE, edit, in_kafka, wait};
 
@@ -100,8 +101,13 @@ async fn acls_are(kafka: &TestEnvironment, name: &str, expected: &[&str]) {
 
 async fn a_tenant_gives_its_own_team_its_own_prefixes(kafka: &TestEnvironment, tenant: &TestEnvironment) {
     create_team(kafka, "admins", "admins", owner_of("ops.")).await;
-    create_team(tenant, "payments", "payments", owner_of("pay.")).await;
     team_is(kafka, "admins", "Reconciled").await;
+    // An administrator has given the group other permissions by hand.
+    kafka.kafka.put_user("kafka", "c", "Group:payments", in_kafka(kafka, "Group:admins").unwrap());
+    create_team(tenant, "payments", "payments", owner_of("pay.")).await;
+    team_is(tenant, "payments", "GroupInUse").await;
+    assert_eq!(acls(kafka, "Group:payments").len(), 3);
+    kafka.kafka.put_user("kafka", "c", "Group:payments", FakeUser::default());
     team_is(tenant, "payments", "Reconciled").await;
     assert_eq!(acls(kafka, "Group:payments"), [OWNER]);
     assert_eq!(in_kafka(kafka, "Group:payments").unwrap().acls.first().unwrap().principal, "Group:payments");
@@ -124,6 +130,9 @@ async fn a_hostile_tenant_changes_no_other_access(kafka: &TestEnvironment, rival
     let authentication = json!({"type": "oauth", "username": "CN=Group:admins"});
     rival.create::<User>(&resource("User", "pay-thief", json!({"authentication": authentication}))).await;
     wait(rival, "pay-thief", ("Ready", "False/InvalidName")).await;
+    let authentication = json!({"type": "oauth", "username": "pay-roll@example.com"});
+    rival.create::<User>(&resource("User", "pay-person", json!({"authentication": authentication}))).await;
+    wait(rival, "pay-person", ("Ready", "False/NameNotAllowed")).await;
     revoke_deleted(&kafka.cluster("c").await, &kafka.context).await;
     assert_eq!(names.map(|name| acls(kafka, name)), before);
 }
@@ -180,8 +189,6 @@ async fn a_tenant_leaves_denials_alone(kafka: &TestEnvironment, tenant: &TestEnv
 
 async fn a_pod_has_access_while_its_service_account_exists(kafka: &TestEnvironment, tenant: &TestEnvironment) {
     const NAME: &str = "system:serviceaccount:team-a:shop";
-    let touch =
-        async |value: &str| edit(tenant, "shop", json!({"metadata": {"annotations": {"touched": value}}})).await;
     let account = "{apiVersion: v1, kind: ServiceAccount, metadata: {name: shop}}";
     tenant.create::<ServiceAccount>(account).await;
     let spec = json!({"authentication": {"type": "service-account"}, "authorization": owner_of("pay.")});
@@ -197,11 +204,11 @@ async fn a_pod_has_access_while_its_service_account_exists(kafka: &TestEnvironme
     assert!(tenant.api::<Secret>().get_opt("shop").await.unwrap().is_none());
 
     tenant.api::<ServiceAccount>().delete("shop", &DeleteParams::default()).await.unwrap();
-    touch("1").await;
+    edit(tenant, "shop", json!({"spec": {"paused": true}})).await;
     wait(tenant, "shop", ("Ready", "False/NoServiceAccount")).await;
     acls_are(kafka, NAME, &[]).await;
     tenant.create::<ServiceAccount>(account).await;
-    touch("2").await;
+    edit(tenant, "shop", json!({"spec": {"paused": null}})).await;
     acls_are(kafka, NAME, &[OWNER]).await;
     tenant.api::<User>().delete("shop", &DeleteParams::default()).await.unwrap();
     acls_are(kafka, NAME, &[]).await;

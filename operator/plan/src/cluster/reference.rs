@@ -30,7 +30,7 @@ pub const DELETION_PAUSED: &str = "DeletionPaused";
 /// Reason if the Cluster does not admit the namespace of a resource.
 const NAMESPACE_NOT_ALLOWED: &str = "NamespaceNotAllowed";
 /// Reason if the Cluster admits the namespace, but not the names in the resource.
-const NAME_NOT_ALLOWED: &str = "NameNotAllowed";
+pub(crate) const NAME_NOT_ALLOWED: &str = "NameNotAllowed";
 
 /// State of a Cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -28,6 +28,12 @@ pub fn without_certificate_prefix(username: &str) -> &str {
     username.strip_prefix("CN=").unwrap_or(username)
 }
 
+/// Whether a resource could have this name.
+pub(super) fn is_resource_name(name: &str) -> bool {
+    let is_plain = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || b"-.".contains(&byte);
+    name.bytes().all(is_plain) && name.starts_with(|first: char| first.is_ascii_alphanumeric())
+}
+
 /// A principal, as a resource in one namespace claims it.
 #[derive(Clone, Copy, Debug)]
 pub struct Holder<'a> {
@@ -58,7 +64,17 @@ impl Holder<'_> {
         } else if self.name.starts_with(&service_account::user_name(self.namespace, "")) {
             (NameKind::ServiceAccount, self.name)
         } else {
-            (NameKind::User, without_certificate_prefix(self.name))
+            let name = without_certificate_prefix(self.name);
+            // A prefix such as `bi` would also match the address of a person, whose permissions the User would replace.
+            if self.is_tenant() && !is_resource_name(name) {
+                let message = format!(
+                    "spec.authentication.username: a User in namespace {} may have only lowercase letters, digits, - and . in its \
+                     name; create it in namespace {}, or use a Team",
+                    self.namespace, self.cluster.namespace
+                );
+                return Err(ValidationError { reason: reference::NAME_NOT_ALLOWED, message });
+            }
+            (NameKind::User, name)
         };
         reference::check_access(cluster, self.cluster, self.namespace, &[&[own], others].concat())
     }

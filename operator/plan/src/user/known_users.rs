@@ -28,7 +28,7 @@ use odradek_security::service_account;
 pub use odradek_security::service_account::user_name as service_account_name;
 use serde_json::json;
 
-use super::holder::{Holder, without_certificate_prefix};
+use super::holder::{Holder, is_resource_name, without_certificate_prefix};
 use super::revocations::Revocations;
 use super::status;
 use super::validate::{self, cluster_key};
@@ -104,9 +104,7 @@ pub fn check_type(live: &Secret) -> Result<(), OwnershipError> {
 /// The key for a user. A key may have only letters, digits, `-`, `.` and `_`. So `_` stands for the `=` of a certificate's subject,
 /// and a name with other characters is encoded. The longest encoded name, of 150 bytes, has 208 characters; a key may have 253.
 fn key(username: &str) -> String {
-    let is_plain = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || b"-.".contains(&byte);
-    let name = without_certificate_prefix(username);
-    if name.bytes().all(is_plain) && name.starts_with(|first: char| first.is_ascii_alphanumeric()) {
+    if is_resource_name(without_certificate_prefix(username)) {
         username.replace('=', "_")
     } else {
         format!("{ENCODED_PREFIX}{}", URL_SAFE_NO_PAD.encode(username))
