@@ -135,9 +135,12 @@ pub fn missing_headings(files: &[SourceFile]) -> Vec<String> {
         let text = file.text.replace('\n', " ").replace("///", " ").replace("//!", " ").replace("//", " ");
         let text = text.split_whitespace().collect::<Vec<_>>().join(" ");
         for (page, headings) in &pages {
-            for (_, rest) in
-                text.match_indices(&format!("{page}, \"")).map(|(at, found)| text.split_at(at + found.len()))
-            {
+            for (at, found) in text.match_indices(&format!("{page}, \"")) {
+                // The name of one page may end with the name of another.
+                if text[..at].ends_with('-') {
+                    continue;
+                }
+                let rest = &text[at + found.len()..];
                 let heading = rest.split('"').next().unwrap_or_default();
                 if !headings.contains(heading) {
                     complaints.push(format!("{}: {page} has no heading {heading:?}", file.path));
