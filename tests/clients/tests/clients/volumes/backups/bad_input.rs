@@ -46,6 +46,8 @@ fn a_wrong_source_blocks_a_restore_and_a_cluster_with_data_ignores_any_source() 
             store.backup_command(&["verify"], code)?;
             expect_rejected(&mut target, store.restore_from(json!({})), "a newer version")?;
         }
+        // The blocked restore would go on as soon as its snapshot is intact again.
+        target.cluster.terminate(0)?;
         store.write(&key, Some(intact.as_slice()))?;
         copy_tree(&store.root.join(SOURCE), &store.root.join("another"))?;
         expect_rejected(&mut target, store.restore_from(json!({})), "specify the cluster id")?;
