@@ -24,7 +24,7 @@
 //! receives the `Broker`; `tools/tidy` checks that. A part depends only on parts that are above it in this list.
 //!
 //! - [`cluster`] reaches the controller and the other brokers, and tracks which of them can serve clients.
-//! - [`audit`] records who changes, reads and writes what.
+//! - [`audit`] writes the audit log.
 //! - `topic_creation` creates internal topics, and the topics that clients use before they exist.
 //! - [`groups`] holds the group coordinators.
 //! - [`transactions`] holds the transaction coordinators, sends markers and verifications, and allocates producer ids.

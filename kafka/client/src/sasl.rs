@@ -31,7 +31,7 @@ struct State {
     identity: Mutex<Option<LoginIdentity>>,
 }
 
-/// Who a broker takes a token's user for. Only the broker knows which claims count.
+/// The principal and the groups that a broker has read from a token. Only the broker knows the configured claims.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LoginIdentity {
     /// Such as `User:alice@example.com`.

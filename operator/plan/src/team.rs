@@ -3,7 +3,7 @@
 //! through [`Kafka`].
 //!
 //! A Team has an entry in the Cluster's [list of known users](crate::user::known_users), so that its access ends after its deletion.
-//! A denial for a group also hits each administrator who is a member. So a tenant's Team neither creates nor removes denials.
+//! A denial for a group also applies to administrators in that group. So a tenant's Team neither creates nor removes denials.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

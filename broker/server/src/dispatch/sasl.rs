@@ -318,8 +318,8 @@ fn admit(
     }
 }
 
-/// Tells Odradek's own clients who a token's user is, since only the broker knows which claims count. Other clients would only
-/// have to skip these fields.
+/// Returns the principal and the groups of a token to Odradek's own clients, since only the broker knows the configured claims.
+/// Other clients do not use these fields.
 fn identity_response(connection: &ConnectionContext) -> SaslAuthenticateResponse {
     let token = connection.token.get().filter(|_| connection.client_software().0 == "odradek");
     token.map_or_else(SaslAuthenticateResponse::default, |token| SaslAuthenticateResponse {

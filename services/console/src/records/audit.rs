@@ -56,7 +56,7 @@ pub(crate) async fn has_audit_log(console: &Console, caller: &odradek_service::C
     if let Some((exists, _)) = known.filter(|(_, time)| time.elapsed() < PRESENCE_LIFETIME) {
         return exists;
     }
-    // A request that names the topic would put a denial into the audit log for each visitor who may not see it.
+    // Lists all topics. A request for this topic alone would be logged as denied for each user without access to it.
     let listed = timeout(PRESENCE_TIMEOUT, Box::pin(async { caller.client().await?.metadata(None).await })).await;
     let exists = match listed {
         Ok(Ok(metadata)) => metadata.topics.iter().any(|topic| topic.name.as_deref() == Some(AUDIT_TOPIC)),

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Records who changes what, in the format of the brokers' audit log. The brokers see only the registry's own account.
+//! Logs each change with its caller, in the format of the brokers' audit log. The brokers see only the registry's own account.
 //!
 //! Each change has a line `begun`, which is written before the change is executed, and a line with its result. A thread of its
 //! own writes the lines, so a blocked output stops only changes. No line contains the text of a schema.
