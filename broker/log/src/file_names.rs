@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 //! File names in a partition directory (`LogFileUtils` in Kafka).
 
-use odradek_model::Offset;
+use odradek_model::{LeaderEpoch, Offset};
 use std::path::{Path, PathBuf};
 
 /// Leader epochs and their start offsets.
@@ -112,6 +112,14 @@ pub(crate) const SKIP_MARKER_PREFIX: &str = "skipped-in-generation-";
 /// The generation in the name of such a marker; `None` for other files.
 pub(crate) fn parse_skip_marker(name: &str) -> Option<u32> {
     name.strip_prefix(SKIP_MARKER_PREFIX)?.parse().ok()
+}
+
+/// The start of the name of an empty file, which ends with a leader epoch ([`crate::Log::confirmed_in`]). Kafka ignores it.
+pub(crate) const CONFIRMATION_PREFIX: &str = "confirmed-in-epoch-";
+
+/// The leader epoch in the name of such a file; `None` for other files.
+pub(crate) fn parse_confirmation(name: &str) -> Option<LeaderEpoch> {
+    name.strip_prefix(CONFIRMATION_PREFIX)?.parse().ok()
 }
 
 #[cfg(test)]

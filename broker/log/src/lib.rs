@@ -16,7 +16,8 @@
 //! - `.snapshot` files with the producer state;
 //! - `leader-epoch-checkpoint` and `partition.metadata`.
 //!
-//! A compacted log also contains `removal-offset-checkpoint` (see [`LogReader::removal_offset`]).
+//! A compacted log also contains `removal-offset-checkpoint` (see [`LogReader::removal_offset`]). After an unclean
+//! election, a follower's log may contain `confirmed-in-epoch-<epoch>` (see [`Log::confirmed_in`]).
 //!
 //! # Writing and reading
 //! [`Log`] is the only writer, and appends successive batches with a single positional write. Other work proceeds
@@ -106,6 +107,7 @@ pub use epochs::{EpochEntry, LeaderEpochs, read_latest_leader_epoch, read_leader
 pub use error::{AppendError, FlushError, LogError, ReadError};
 pub use flush::{CompletedFlush, FlushHandle};
 pub use last_batch::{read_first_offset, read_last_batch};
+pub use log::confirmation::read_confirmed_in;
 pub use log::{
     AppendResults, DeletedFiles, DeletedSegments, DeletionStep, LocalDeletion, Log, LogAppendInfo, LogOptions, LogState,
 };

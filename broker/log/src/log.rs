@@ -4,6 +4,7 @@
 
 mod append;
 mod backfill;
+pub(crate) mod confirmation;
 mod integrity;
 mod leader_epochs;
 mod local_deletion;
@@ -47,7 +48,7 @@ use crate::small_segments::{SegmentCharge, SmallSegments};
 use crate::start_space::remove_closing_indexes;
 use crate::volume_reserve::{BLOCK_BYTES, Space, SpaceUse, VolumeReserve};
 use odradek_disk::{Disk, DiskFile, DiskOperation, OpenMode};
-use odradek_model::{Account, LocalStart, Offset, ProducerIdAndEpoch, Timestamp, TopicId, TopicSettings};
+use odradek_model::{Account, LeaderEpoch, LocalStart, Offset, ProducerIdAndEpoch, Timestamp, TopicId, TopicSettings};
 use odradek_records::ValidatedBatch;
 use parking_lot::Mutex;
 use std::collections::BTreeSet;
@@ -94,6 +95,8 @@ pub struct LogState {
     pub has_unflushed_segments: bool,
     /// Leader epochs.
     pub epochs: LeaderEpochs,
+    /// See [`Log::confirmed_in`].
+    pub confirmed_in: Option<LeaderEpoch>,
     /// See [`Log::unstable_transactions`].
     pub unstable: UnstableTransactions,
     /// See [`Log::producer_count`].
@@ -135,6 +138,8 @@ pub struct Log {
     pub(crate) producers_known_from: Offset,
     /// The generation in which the log has last skipped uploaded records, unless a deletion has raised its start since.
     skipped_in: Option<u32>,
+    /// See [`Self::confirmed_in`].
+    confirmed_in: Option<LeaderEpoch>,
     pub(crate) snapshots: BTreeSet<Offset>,
     pub(crate) recovery_point: Offset,
     /// See [`Log::first_dirty_offset`].
@@ -347,6 +352,7 @@ impl Log {
             producers,
             producers_known_from: recovered.producers_known_from,
             skipped_in: recovered.skipped_in,
+            confirmed_in: recovered.confirmed_in,
             snapshots: recovered.snapshots,
             recovery_point,
             first_dirty_offset: 0,
@@ -446,6 +452,7 @@ impl Log {
             may_have_gaps: self.may_have_gaps(),
             has_unflushed_segments: self.has_unflushed_segments(),
             epochs: LeaderEpochs::clone(&self.epochs),
+            confirmed_in: self.confirmed_in,
             unstable: self.producers.unstable().clone(),
             producer_count: self.producer_count(),
             producers_known_from: self.producers_known_from,

@@ -42,7 +42,7 @@ use crate::truncation_marker::{mark_truncation, unmark_truncation};
 use odradek_disk::{
     Disk, DiskFile, DiskOperation, OpenMode, clear_failed_sync, mark_failed_sync, remove_if_exists, rewrite_durably,
 };
-use odradek_model::{Offset, Timestamp};
+use odradek_model::{LeaderEpoch, Offset, Timestamp};
 use odradek_records::BatchError;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -80,6 +80,7 @@ pub(crate) struct RecoveredLog {
     pub(crate) producers_known_from: Offset,
     /// The generation in the marker of skipped records.
     pub(crate) skipped_in: Option<u32>,
+    pub(crate) confirmed_in: Option<LeaderEpoch>,
     pub(crate) snapshots: BTreeSet<Offset>,
     /// Whether all files are as a clean shutdown has left them.
     pub(crate) is_as_closed: bool,
@@ -544,6 +545,7 @@ impl LogLoader<'_> {
             producers,
             producers_known_from,
             skipped_in: files.skipped_in,
+            confirmed_in: files.confirmed_in,
             snapshots,
             integrity: Integrity::of(files),
             report,
@@ -622,6 +624,7 @@ impl LogLoader<'_> {
             producers: ProducerStateManager::default(),
             producers_known_from: base,
             skipped_in: files.skipped_in,
+            confirmed_in: files.confirmed_in,
             snapshots: left,
             integrity: Integrity::of(files),
             report,

@@ -7,7 +7,7 @@
 //! that are already open are not checked, so a caller that writes a lot of data must consult the reserve itself.
 
 use crate::damage;
-use crate::file_names::{FileKind, parse_skip_marker};
+use crate::file_names::{FileKind, parse_confirmation, parse_skip_marker};
 use crate::planted::{Planted, PlantedBug};
 use crate::truncation_marker::TRUNCATION_MARKER;
 use crate::volume_reserve::{BLOCK_BYTES, Space, SpaceUse, VolumeReserve};
@@ -42,8 +42,8 @@ impl ReservedDisk {
             // An append checks the space for its new segment. Retention needs one to delete the last segment, and so to
             // free space. Without the two markers, a loss of power could lose records.
             (Some((FileKind::Log, _)), _) | (_, FAILED_SYNC_MARKER | TRUNCATION_MARKER) => return Ok(()),
-            // This marker is empty too, and precedes a deletion.
-            _ if parse_skip_marker(name).is_some() => return Ok(()),
+            // These markers are empty too. One precedes a deletion, and the other protects committed records.
+            _ if parse_skip_marker(name).is_some() || parse_confirmation(name).is_some() => return Ok(()),
             // The marker is empty. Recovery and retention write a snapshot in place of a file that they delete.
             (Some((FileKind::ProducerSnapshot, _)), _) | (_, damage::MARKER) => 0,
             _ => BLOCK_BYTES,

@@ -48,6 +48,7 @@
 //! This crate must not depend on the wire protocol, clocks, tasks, other partitions, or how metadata is replicated.
 
 mod brokers;
+mod committed_epochs;
 mod error;
 mod follower;
 mod isolation;
@@ -71,6 +72,7 @@ use odradek_log::{Log, LogReader};
 use tests::memory_log::{MemoryLog as Log, MemoryLog as LogReader};
 
 pub use brokers::{BrokerStatus, Brokers, LocalBroker};
+pub use committed_epochs::CommittedEpochs;
 pub use error::{
     AppendError, DeleteRecordsError, FollowError, FollowerFetchError, LeadershipError, ListOffsetsError, ReadError,
     TransactionRefusal,

@@ -121,6 +121,10 @@ impl LogSlot {
         self.log.as_ref().map_or_else(|| self.taken.epochs.epoch_at(offset), |log| log.epoch_at(offset))
     }
 
+    pub(crate) fn confirmed_in(&self) -> Option<LeaderEpoch> {
+        self.log.as_ref().map_or(self.taken.confirmed_in, |log| log.confirmed_in())
+    }
+
     /// A copy with another log, for the exhaustive search in unit tests.
     #[cfg(test)]
     pub(crate) fn fork(&self, log: Log) -> Self {

@@ -31,7 +31,7 @@ use odradek_model::{
     Account, BrokerEpoch, BrokerId, BucketState, LeaderEpoch, NamedPartition, OFFSETS_TOPIC, Offset, Timestamp,
     TopicId, TopicName, TopicPartition, TopicSettings,
 };
-use odradek_partition::{LocalBroker, Partition, PartitionSettings};
+use odradek_partition::{CommittedEpochs, LocalBroker, Partition, PartitionSettings};
 use odradek_platform::health::LogRecovery;
 use odradek_platform::simulation;
 use odradek_replication::jobs::Checkpoint;
@@ -91,8 +91,8 @@ pub struct ReplicaFolder {
     unstored_boot_id: Mutex<Option<String>>,
     /// The checkpoints of the last run, the only known offsets of a replica that cannot be opened.
     previous: Mutex<Checkpoints>,
-    /// For each such replica, the leader epoch of its last committed record.
-    committed_epochs: Mutex<BTreeMap<TopicPartition, LeaderEpoch>>,
+    /// For each such replica, the leader epochs of its last committed record.
+    committed_epochs: Mutex<BTreeMap<TopicPartition, CommittedEpochs>>,
     /// The checkpoints on disk, so that an idle broker does not write them again.
     written: Mutex<Checkpoints>,
     /// The deleted partitions that are marked because they could not be removed from the checkpoints, until their names are used
@@ -431,7 +431,7 @@ impl ReplicaFolder {
             })),
         };
         let opened = self.open_log(options, is_identified, now_ms, recovery);
-        let (mut log, report) = opened.inspect_err(|_| self.note_committed_epoch(spec, high_watermark))?;
+        let (mut log, report) = opened.inspect_err(|_| self.note_committed_epochs(spec, high_watermark))?;
         let lost_end = find_lost_end(&log, &report, spec.is_lost, end_at_stop)?;
         if spec.is_sole && lost_end.is_some_and(|end| end.has_cut_files) {
             recover_own_end(&mut log, spec.leader_epoch, now_ms)?;

@@ -17,6 +17,7 @@ use std::ops::Range;
 
 use odradek_metadata::{Image, PartitionImage};
 use odradek_model::{BrokerId, LeaderEpoch, MonotonicTime, Offset, PartitionEpoch};
+use odradek_partition::CommittedEpochs;
 
 pub use self::state::{RepairObstacle, RepairState};
 
@@ -65,9 +66,8 @@ pub struct RepairFacts<'a> {
     pub first_damaged: Offset,
     /// The last known high watermark of the replica.
     pub high_watermark: Offset,
-    /// The leader epoch of the record below the high watermark. `None` if it is unknown, or if the topic allows the loss
-    /// of committed records.
-    pub committed_epoch: Option<LeaderEpoch>,
+    /// The leader epochs of the record below the high watermark. `None` if they are unknown.
+    pub committed_epochs: Option<CommittedEpochs>,
     /// The highest leader epoch in which this process has fetched for the partition; -1 if there is none.
     pub last_fetch_epoch: LeaderEpoch,
     /// The offset at which the records in the bucket end; 0 if there are none.
@@ -85,18 +85,19 @@ impl RepairFacts<'_> {
         self.partition.lost_logs.contains(&self.local)
     }
 
-    /// The leader epoch that every leader must have below this replica's high watermark. An unclean election since then
-    /// has given these records up.
+    /// The leader epoch that every leader must have below this replica's high watermark. `None` if the replica need not
+    /// keep that record.
     fn required_epoch(&self) -> Option<LeaderEpoch> {
-        self.committed_epoch.filter(|epoch| *epoch >= self.partition.unclean_epoch)
+        let kept = self.committed_epochs.filter(|epochs| epochs.must_be_kept(self.partition.unclean_epoch));
+        kept.map(|epochs| epochs.written_in)
     }
 
     /// The offset that a leader's log must reach before it may replace this one. After an unclean election it may be shorter, and
     /// it cannot grow while `min.insync.replicas` needs this replica.
     fn required_end(&self) -> Offset {
         let PartitionImage { recovering, unclean_epoch, leader_since, .. } = *self.partition;
-        let is_given_up = match self.committed_epoch {
-            Some(epoch) => epoch < unclean_epoch,
+        let is_given_up = match self.committed_epochs {
+            Some(epochs) => epochs.may_be_given_up(unclean_epoch),
             None => recovering && unclean_epoch == leader_since,
         };
         if is_given_up { 0 } else { self.high_watermark }

@@ -5,7 +5,8 @@ use crate::damage;
 use crate::damaged_ranges::{DAMAGED_SEGMENTS, DamagedRange, read_damaged_segments};
 use crate::error::LogError;
 use crate::file_names::{
-    FileKind, LEADER_EPOCH_CHECKPOINT, REMOVAL_CHECKPOINT, is_cut_file, parse_skip_marker, parse_swap,
+    FileKind, LEADER_EPOCH_CHECKPOINT, REMOVAL_CHECKPOINT, is_cut_file, parse_confirmation, parse_skip_marker,
+    parse_swap,
 };
 use crate::planted::PlantedBug;
 use crate::recovery::LogLoader;
@@ -13,7 +14,7 @@ use crate::seals::{SEALS, SegmentSeal, StoredSeals};
 use crate::segment_replacement::finish_replacements;
 use crate::truncation_marker::TRUNCATION_MARKER;
 use odradek_disk::FAILED_SYNC_MARKER;
-use odradek_model::{Offset, Timestamp};
+use odradek_model::{LeaderEpoch, Offset, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
@@ -48,6 +49,8 @@ pub(super) struct ListedFiles {
     pub(super) has_removal_checkpoint: bool,
     /// The generation in the marker of skipped records.
     pub(super) skipped_in: Option<u32>,
+    /// See [`crate::Log::confirmed_in`].
+    pub(super) confirmed_in: Option<LeaderEpoch>,
     /// The content of `segment-seals`.
     pub(super) stored: StoredSeals,
     /// The seals that the sealed segments get, by base offset.
@@ -114,6 +117,7 @@ impl LogLoader<'_> {
         files.has_epoch_checkpoint = has(LEADER_EPOCH_CHECKPOINT);
         files.has_removal_checkpoint = has(REMOVAL_CHECKPOINT);
         files.skipped_in = entries.iter().filter_map(|entry| parse_skip_marker(&entry.name)).max();
+        files.confirmed_in = entries.iter().filter_map(|entry| parse_confirmation(&entry.name)).max();
         if has(SEALS) {
             files.stored = StoredSeals::load(self.disk, self.dir)?;
         }

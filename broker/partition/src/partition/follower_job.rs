@@ -17,7 +17,13 @@ use crate::error::FollowError;
 #[derive(Clone, Hash, Debug)]
 pub(super) enum FollowerWork {
     /// Append the records that continue the log, then adopt the leader's watermarks.
-    Append { leader_epoch: LeaderEpoch, records: Bytes, high_watermark: Offset, log_start_offset: Offset },
+    Append {
+        leader_epoch: LeaderEpoch,
+        unclean_epoch: LeaderEpoch,
+        records: Bytes,
+        high_watermark: Offset,
+        log_start_offset: Offset,
+    },
     /// Truncate to an offset; because of a divergence if there is an epoch.
     Truncate { to: Offset, diverging_epoch: Option<LeaderEpoch> },
     /// Delete all records and start again at an offset.
@@ -73,8 +79,10 @@ impl FollowerJob {
 
     /// Whether the job truncates, deletes segments, opens a file or stores a leader epoch, as far as that is known before.
     pub fn may_block(&self) -> bool {
-        let FollowerWork::Append { records, log_start_offset, .. } = &self.work else { return true };
-        *log_start_offset > self.log.local_start().0 || (!records.is_empty() && !self.log.is_ready_to_append())
+        let FollowerWork::Append { records, log_start_offset, unclean_epoch, .. } = &self.work else { return true };
+        *log_start_offset > self.log.local_start().0
+            || (!records.is_empty() && !self.log.is_ready_to_append())
+            || predates_election(&self.log, self.high_watermark, *unclean_epoch)
     }
 
     /// Changes the log. Blocks.
@@ -82,7 +90,13 @@ impl FollowerJob {
         let Self { mut log, work, high_watermark, checkpointed } = self;
         let mut changes = LogChanges::default();
         let result = match work {
-            FollowerWork::Append { leader_epoch, records, high_watermark: committed, log_start_offset } => {
+            FollowerWork::Append {
+                leader_epoch,
+                unclean_epoch,
+                records,
+                high_watermark: committed,
+                log_start_offset,
+            } => {
                 if precedes_empty_epoch(&log, &records) {
                     let log_end = log.log_end_offset();
                     if let Err(error) = truncate(&mut log, log_end, None, now_ms, &mut changes) {
@@ -107,7 +121,13 @@ impl FollowerJob {
                     changes.committed = committed.min(log.log_end_offset());
                     let own = changes.truncated.map_or(high_watermark, |(start, end)| high_watermark.clamp(start, end));
                     let start = log_start_offset.min(changes.committed.max(own));
-                    advance_log_start(&mut log, start).and(appended)
+                    let result = advance_log_start(&mut log, start).and(appended);
+                    let is_confirmed = result.is_ok() && changes.committed >= own && leader_epoch >= unclean_epoch;
+                    if is_confirmed && predates_election(&log, changes.committed, unclean_epoch) {
+                        log.confirm_in(leader_epoch).map_err(|error| LogError::Disk(error).into())
+                    } else {
+                        result
+                    }
                 }
             }
             FollowerWork::Truncate { to, diverging_epoch } => {
@@ -173,6 +193,12 @@ fn is_unconfirmed(log: &Log, leader_epoch: LeaderEpoch, leader_start: Offset, hi
     let log_end = log.log_end_offset();
     let is_confirmed = high_watermark >= log_end || log.epoch_at(log_end) == Some(leader_epoch);
     leader_start == log_end && log.local_start().0 < log_end && !is_confirmed
+}
+
+/// Whether the log has committed records, but nothing in its files shows that the winner of the unclean election had them.
+fn predates_election(log: &Log, high_watermark: Offset, unclean_epoch: LeaderEpoch) -> bool {
+    log.local_start().0 < high_watermark
+        && log.epoch_at(high_watermark - 1).max(log.confirmed_in()).is_some_and(|epoch| epoch < unclean_epoch)
 }
 
 /// Where the log has to start again before the leader's records can be appended, whose first batch has these offsets.

@@ -10,6 +10,7 @@ use odradek_model::{LeaderEpoch, Offset, Timestamp, TopicPartition};
 
 use super::follower_job::{CompletedResponse, FollowerJob, FollowerWork, invalid_response};
 use super::{Partition, PartitionEffect, ProduceOutcome, Role};
+use crate::committed_epochs::CommittedEpochs;
 use crate::error::FollowError;
 use crate::follower::{
     FetchPlan, FollowerStep, LeaderFetchResponse, LeaderOffsets, OffsetsPlan, Phase, RefusedTruncation, RequestNumber,
@@ -143,6 +144,7 @@ impl Partition {
             return Ok(None);
         };
         follower.pending = None;
+        let unclean_epoch = follower.following.unclean_epoch;
         let work = match response {
             LeaderFetchResponse::Records { records, high_watermark, log_start_offset } => {
                 self.check_leader_start(log_start_offset)?;
@@ -152,7 +154,7 @@ impl Partition {
                 }
                 let leader_epoch = plan.leader_epoch;
                 (self.confirmed_epoch, self.refused) = (leader_epoch, None);
-                FollowerWork::Append { leader_epoch, records, high_watermark, log_start_offset }
+                FollowerWork::Append { leader_epoch, unclean_epoch, records, high_watermark, log_start_offset }
             }
             LeaderFetchResponse::Diverging { epoch, end_offset } => {
                 let may_ask_for_copy = end_offset == 0 && plan.last_fetched_epoch == Some(epoch);
@@ -315,12 +317,12 @@ impl Partition {
         Ok(FollowerWork::Truncate { to, diverging_epoch: Some(epoch) })
     }
 
-    /// Whether a truncation to `offset` would remove committed records that every leader must have. That holds if the last of
-    /// them is not older than the latest unclean election, and the topic does not allow the loss of committed records.
+    /// Whether a truncation to `offset` would remove committed records that every leader must have. That holds if a leader has
+    /// had the last of them since the latest unclean election, and the topic does not allow the loss of committed records.
     fn keeps_records_from(&self, offset: Offset) -> bool {
         let Role::Follower(follower) = &self.role else { return false };
         offset < self.high_watermark
-            && self.committed_epoch().is_some_and(|epoch| epoch >= follower.following.unclean_epoch)
+            && self.committed_epochs().is_some_and(|epochs| epochs.must_be_kept(follower.following.unclean_epoch))
     }
 
     /// The last defence against a leader whose loss of records was not noticed: this log may have the only copy of them.
@@ -362,11 +364,15 @@ impl Partition {
         (self.log.local_start().0 < self.log.log_end_offset()).then_some(self.confirmed_epoch)
     }
 
-    /// The leader epoch of the last committed record. `None` if there is none, or if the topic allows the loss of
-    /// committed records.
-    pub fn committed_epoch(&self) -> Option<LeaderEpoch> {
-        let is_kept = self.log.local_start().0 < self.high_watermark && !self.settings.unclean_leader_election;
-        self.log.epoch_at(self.high_watermark - 1).filter(|_| is_kept)
+    /// The leader epochs of the last committed record. `None` if the log has no such record.
+    pub fn committed_epochs(&self) -> Option<CommittedEpochs> {
+        let (log, end) = (&self.log, self.high_watermark);
+        let written_in = log.epoch_at(end - 1).filter(|_| log.local_start().0 < end)?;
+        Some(CommittedEpochs::new(
+            written_in,
+            [log.epoch_at(end), log.confirmed_in()],
+            self.settings.unclean_leader_election,
+        ))
     }
 
     /// Adjusts the replica to a log that had these ends after a truncation.

@@ -211,6 +211,15 @@ impl MemoryLog {
         self.contents().epochs.last().map(|(epoch, _)| *epoch)
     }
 
+    /// The search counts each election as unclean, so a confirmation would never protect a record.
+    pub fn confirmed_in(&self) -> Option<LeaderEpoch> {
+        None
+    }
+
+    pub fn confirm_in(&mut self, _: LeaderEpoch) -> Result<(), DiskError> {
+        Ok(())
+    }
+
     pub fn epoch_at(&self, offset: Offset) -> Option<LeaderEpoch> {
         self.contents().epochs.iter().rev().find(|(_, start)| *start <= offset).map(|(epoch, _)| *epoch)
     }

@@ -676,6 +676,27 @@ fn a_follower_keeps_committed_records_that_its_leader_has_lost() {
 }
 
 #[test]
+fn an_unclean_election_that_kept_the_records_does_not_excuse_their_later_loss() {
+    for is_confirmed in [true, false] {
+        let mut replicas = after_unnoticed_loss(1, 1);
+        // Broker 2 has all records, and wins another unclean election. No record is written in its epoch.
+        replicas.unclean_epoch = Some(2);
+        replicas.elect(2, 2, 200, &[2]);
+        if is_confirmed {
+            replicas.round(1).result.expect("the logs are equal");
+        }
+        replicas.restart(1, 4);
+        replicas.elect(0, 3, 300, &[0]);
+        (0..4).for_each(|_| drop(replicas.round(1)));
+        let outcome = (replicas.end(1), replicas.on(1).refused_truncation().is_some());
+        assert_eq!(outcome, if is_confirmed { (4, true) } else { (1, false) });
+        // As the winner of the election, broker 2 knows that it has kept the records.
+        (0..4).for_each(|_| drop(replicas.round(2)));
+        assert_eq!(replicas.end(2), 4);
+    }
+}
+
+#[test]
 fn a_refusal_outlasts_an_election_and_the_deletion_of_its_offsets_on_the_leader() {
     // The follower's log ends at offset 4.
     for leader_start in [4, 5] {

@@ -7,9 +7,10 @@
 use std::path::PathBuf;
 
 use odradek_disk::{DiskError, read_small_file, remove_if_exists, write_file_durably};
-use odradek_log::read_leader_epoch_at;
+use odradek_log::{read_confirmed_in, read_leader_epoch_at};
 use odradek_metadata::Image;
 use odradek_model::{LeaderEpoch, Offset, PartitionEpoch, TopicId, TopicIdPartition, TopicName, TopicPartition};
+use odradek_partition::CommittedEpochs;
 use odradek_replication::ScrubPosition;
 use uuid::Uuid;
 
@@ -47,19 +48,22 @@ impl ReplicaFolder {
     }
 
     /// The high watermark that the last run has stored for a log that could not be opened; 0 if it is unknown. It comes with
-    /// the leader epoch of the record below it, unless that is unknown or the topic allows the loss of committed records.
-    pub fn previous_high_watermark(&self, at: &TopicPartition) -> (Offset, Option<LeaderEpoch>) {
+    /// the leader epochs of the record below it, unless they are unknown.
+    pub fn previous_high_watermark(&self, at: &TopicPartition) -> (Offset, Option<CommittedEpochs>) {
         let high_watermark = self.previous.lock().offsets(at).0;
         (high_watermark, self.committed_epochs.lock().get(at).copied().filter(|_| high_watermark > 0))
     }
 
-    /// Reads that leader epoch after a log could not be opened.
-    pub(super) fn note_committed_epoch(&self, spec: &ReplicaSpec<'_>, high_watermark: Offset) {
+    /// Reads these leader epochs after a log could not be opened.
+    pub(super) fn note_committed_epochs(&self, spec: &ReplicaSpec<'_>, high_watermark: Offset) {
         let dir = self.dir(spec.topic, spec.index);
-        let epoch = read_leader_epoch_at(self.disk.as_ref(), &dir, high_watermark - 1).ok().flatten();
-        if let Some(epoch) = epoch.filter(|_| !spec.settings.unclean_leader_election) {
+        let epoch_at = |offset| read_leader_epoch_at(self.disk.as_ref(), &dir, offset);
+        let found =
+            (epoch_at(high_watermark - 1), epoch_at(high_watermark), read_confirmed_in(self.disk.as_ref(), &dir));
+        if let (Ok(Some(written_in)), Ok(next), Ok(stored)) = found {
             let at = TopicPartition { topic: spec.topic.clone(), partition: spec.index };
-            self.committed_epochs.lock().insert(at, epoch);
+            let epochs = CommittedEpochs::new(written_in, [next, stored], spec.settings.unclean_leader_election);
+            self.committed_epochs.lock().insert(at, epochs);
         }
     }
 

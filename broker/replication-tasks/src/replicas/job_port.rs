@@ -6,10 +6,8 @@ use std::sync::Arc;
 use odradek_disk::DiskError;
 use odradek_log::{CompletedFlush, FlushHandle, LogError};
 use odradek_metadata::Image;
-use odradek_model::{
-    BrokerEpoch, BrokerId, LeaderEpoch, MonotonicTime, Offset, Timestamp, TopicIdPartition, TopicPartition,
-};
-use odradek_partition::{MaintenanceJob, Partition, PartitionEffect};
+use odradek_model::{BrokerEpoch, BrokerId, MonotonicTime, Offset, Timestamp, TopicIdPartition, TopicPartition};
+use odradek_partition::{CommittedEpochs, MaintenanceJob, Partition, PartitionEffect};
 use odradek_replication::jobs::{Checkpoint, ClosingReplicas, LocalReplicas};
 
 use super::Replicas;
@@ -94,7 +92,7 @@ impl LocalReplicas for &Replicas {
         self.folder.cache().damage_events()
     }
 
-    fn previous_high_watermark(&self, at: &TopicPartition) -> (Offset, Option<LeaderEpoch>) {
+    fn previous_high_watermark(&self, at: &TopicPartition) -> (Offset, Option<CommittedEpochs>) {
         self.folder.previous_high_watermark(at)
     }
 }

@@ -11,7 +11,7 @@ use odradek_metadata::Image;
 use odradek_model::{
     BrokerId, LeaderEpoch, MonotonicTime, Offset, Timestamp, TopicIdPartition, TopicName, TopicPartition,
 };
-use odradek_partition::{MaintenanceJob, Partition, PartitionEffect};
+use odradek_partition::{CommittedEpochs, MaintenanceJob, Partition, PartitionEffect};
 
 /// The checkpoint files that are written together.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -103,8 +103,8 @@ pub trait LocalReplicas {
     fn damage_events(&self) -> u64;
 
     /// The high watermark that the previous process stored for a replica that could not be opened, or 0. It comes with
-    /// what [`Partition::committed_epoch`] would return for that replica, if its directory tells.
-    fn previous_high_watermark(&self, at: &TopicPartition) -> (Offset, Option<LeaderEpoch>);
+    /// what [`Partition::committed_epochs`] would return for that replica, if its directory tells.
+    fn previous_high_watermark(&self, at: &TopicPartition) -> (Offset, Option<CommittedEpochs>);
 
     /// Whether the handle still belongs to the open replica of its partition.
     fn is_current(&self, replica: &Arc<Self::Replica>) -> bool {

@@ -15,7 +15,7 @@ use odradek_metadata::Image;
 use odradek_model::{
     BrokerId, LeaderEpoch, Offset, PartitionEpoch, TieredPhase, TopicIdPartition, TopicName, TopicPartition,
 };
-use odradek_partition::Partition;
+use odradek_partition::{CommittedEpochs, Partition};
 
 use super::port::{LocalReplicas, ReplicaHandle};
 use crate::planted::{Planted, PlantedBug};
@@ -92,14 +92,14 @@ struct ReplicaSnapshot {
     has_cut_files: bool,
     log_start: Offset,
     high_watermark: Offset,
-    committed_epoch: Option<LeaderEpoch>,
+    committed_epochs: Option<CommittedEpochs>,
     last_fetch_epoch: LeaderEpoch,
 }
 
 impl ReplicaSnapshot {
     /// `None` if the partition was deleted, or no longer has a replica on this broker.
     fn facts(&self) -> Option<RepairFacts<'_>> {
-        let Self { local, condition, log_start, high_watermark, committed_epoch, last_fetch_epoch, .. } = *self;
+        let Self { local, condition, log_start, high_watermark, committed_epochs, last_fetch_epoch, .. } = *self;
         let partition = self.image.partition(self.key).filter(|partition| partition.replicas.contains(&local))?;
         let image = &*self.image;
         Some(RepairFacts {
@@ -112,7 +112,7 @@ impl ReplicaSnapshot {
             log_start,
             first_damaged: self.damage.first().map_or(log_start, |damage| damage.offsets.start.max(log_start)),
             high_watermark,
-            committed_epoch,
+            committed_epochs,
             last_fetch_epoch,
             tiered_end: image
                 .tiered(self.key)
@@ -164,13 +164,13 @@ impl RepairEntry {
 
     fn snapshot(&mut self, broker: &impl LocalReplicas, key: TopicIdPartition) -> ReplicaSnapshot {
         let (image, mut has_cut_files) = (broker.applied_image(), false);
-        let (condition, damage, log_start, (high_watermark, committed_epoch)) = if let Some(replica) =
+        let (condition, damage, log_start, (high_watermark, committed_epochs)) = if let Some(replica) =
             broker.find_replica(key)
         {
             let (last_fetch_epoch, is_offline, committed) = broker.inspect(&replica, |partition| {
                 has_cut_files = partition.end_recovery().is_some();
                 let last_fetch_epoch = replica.fetch_epochs().last.load(Ordering::Relaxed);
-                (last_fetch_epoch, partition.is_offline(), (partition.high_watermark(), partition.committed_epoch()))
+                (last_fetch_epoch, partition.is_offline(), (partition.high_watermark(), partition.committed_epochs()))
             });
             self.last_fetch_epoch = last_fetch_epoch;
             let condition = if is_offline {
@@ -195,7 +195,7 @@ impl RepairEntry {
             has_cut_files,
             log_start,
             high_watermark,
-            committed_epoch,
+            committed_epochs,
             last_fetch_epoch,
         }
     }

@@ -10,11 +10,12 @@ use odradek_log::{CleanerOptions, CompletedFlush, FlushHandle, Log, LogError, Lo
 use odradek_metadata::records::{PartitionRecord, TopicRecord};
 use odradek_metadata::{Image, PartitionImage, Record, apply};
 use odradek_model::{
-    BrokerEpoch, BrokerId, CleanupPolicy, LeaderEpoch, MonotonicTime, NamedPartition, Offset, Timestamp,
-    TopicIdPartition, TopicName, TopicPartition, TopicSettings,
+    BrokerEpoch, BrokerId, CleanupPolicy, MonotonicTime, NamedPartition, Offset, Timestamp, TopicIdPartition,
+    TopicName, TopicPartition, TopicSettings,
 };
 use odradek_partition::{
-    Acks, BrokerStatus, Brokers, LocalBroker, MaintenanceJob, Partition, PartitionEffect, PartitionSettings, WaitToken,
+    Acks, BrokerStatus, Brokers, CommittedEpochs, LocalBroker, MaintenanceJob, Partition, PartitionEffect,
+    PartitionSettings, WaitToken,
 };
 use odradek_records::{BatchBuilder, BatchOptions};
 
@@ -203,7 +204,7 @@ impl LocalReplicas for TestBroker {
         self.replica.2.is_damaged().into()
     }
 
-    fn previous_high_watermark(&self, _: &TopicPartition) -> (Offset, Option<LeaderEpoch>) {
+    fn previous_high_watermark(&self, _: &TopicPartition) -> (Offset, Option<CommittedEpochs>) {
         (0, None)
     }
 }

@@ -19,7 +19,7 @@ struct Test {
     condition: LogCondition,
     has_cut_files: bool,
     high_watermark: Offset,
-    committed_epoch: Option<LeaderEpoch>,
+    committed_epochs: Option<CommittedEpochs>,
     tiered_end: Offset,
     backfill_start: Option<Offset>,
     repair: ReplicaRepair,
@@ -50,7 +50,7 @@ impl Test {
             condition: LogCondition::Damaged,
             has_cut_files: false,
             high_watermark: 100,
-            committed_epoch: None,
+            committed_epochs: None,
             tiered_end: 0,
             backfill_start: None,
             repair: ReplicaRepair::new(now),
@@ -59,7 +59,7 @@ impl Test {
     }
 
     fn with<T>(&mut self, call: impl FnOnce(&mut ReplicaRepair, &RepairFacts<'_>, MonotonicTime) -> T) -> T {
-        let Self { image, partition, condition, high_watermark, committed_epoch, tiered_end, repair, now, .. } = self;
+        let Self { image, partition, condition, high_watermark, committed_epochs, tiered_end, repair, now, .. } = self;
         let (condition, high_watermark) = (*condition, *high_watermark);
         call(
             repair,
@@ -73,7 +73,7 @@ impl Test {
                 log_start: 0,
                 first_damaged: 40,
                 high_watermark,
-                committed_epoch: *committed_epoch,
+                committed_epochs: *committed_epochs,
                 last_fetch_epoch: 0,
                 tiered_end: *tiered_end,
                 backfill_start: self.backfill_start,
@@ -171,25 +171,34 @@ fn a_log_is_not_replaced_if_the_leader_has_other_records_at_its_committed_offset
         [(0, 3, true), (0, 4, false), (99, 4, false), (100, 4, false), (100, -1, true)]
     {
         let mut test = Test::new(2, &[2, 3]);
-        test.committed_epoch = Some(3);
+        test.committed_epochs = Some(CommittedEpochs::new(3, [None; 2], false));
         test.patch_in_vain([SourceDiffers, SourceDiffers]);
         test.run(&[(verify(99), Verified { next_offset: 200, log_start, log_end: 200, leader_epoch })]);
         let expected = if is_replaced { verify(0) } else { RepairStep::Wait };
         assert_eq!((test.next(), test.repair.state() == RepairState::NoIntactCopy), (expected, !is_replaced));
     }
     let mut test = Test::new(2, &[2, 3]);
-    (test.committed_epoch, test.partition.unclean_epoch) = (Some(3), 4);
+    (test.committed_epochs, test.partition.unclean_epoch) = (Some(CommittedEpochs::new(3, [None; 2], false)), 4);
     test.patch_in_vain([SourceDiffers, SourceDiffers]);
     assert_eq!(test.next(), verify(0), "an unclean election has given the records up");
 }
 
 #[test]
 fn a_shorter_log_is_copied_only_after_an_unclean_election() {
-    for (committed_epoch, unclean_epoch, is_replaced) in [(Some(3), 4, true), (None, 4, true), (None, 2, false)] {
+    let epochs = |confirmed_in, allows_loss| Some(CommittedEpochs { written_in: 3, confirmed_in, allows_loss });
+    for (committed_epochs, unclean_epoch, is_first_leader, is_replaced) in [
+        (epochs(3, false), 4, true, true),
+        (epochs(3, true), 4, false, true),
+        // The winner of the election had the record, so this leader has lost it in another way.
+        (epochs(4, true), 4, false, false),
+        (None, 4, true, true),
+        (None, 2, true, false),
+    ] {
         let mut test = Test::new(2, &[2]);
-        (test.committed_epoch, test.partition.leader_epoch) = (committed_epoch, 4);
+        let leader_epoch = if is_first_leader { 4 } else { 5 };
+        (test.committed_epochs, test.partition.leader_epoch) = (committed_epochs, leader_epoch);
         (test.partition.recovering, test.partition.unclean_epoch, test.partition.leader_since) =
-            (true, unclean_epoch, 4);
+            (is_first_leader, unclean_epoch, leader_epoch);
         test.mark_lost();
         test.patch_in_vain([SourceDiffers, SourceDiffers]);
         test.run(&[(verify(0), Verified { next_offset: 99, log_start: 0, log_end: 99, leader_epoch: 0 })]);

@@ -1,0 +1,45 @@
+// SPDX-License-Identifier: Apache-2.0
+//! Remembers that a leader has confirmed the log's committed records, although none of them has that leader's epoch
+//! (docs/protocol/replication.md, "Keeping committed records on a follower").
+//!
+//! The epoch is in the name of an empty file, which needs no space and cannot be written partly.
+
+use std::path::Path;
+
+use odradek_disk::{Disk, DiskError, OpenMode, remove_if_exists};
+use odradek_model::LeaderEpoch;
+
+use crate::file_names::{CONFIRMATION_PREFIX, parse_confirmation};
+use crate::log::Log;
+
+impl Log {
+    /// The latest epoch that [`Self::confirm_in`] has stored, also in an earlier process.
+    pub fn confirmed_in(&self) -> Option<LeaderEpoch> {
+        self.confirmed_in
+    }
+
+    /// Stores durably that the leader of this epoch has all committed records of this log. Does nothing if that is known for
+    /// the same epoch or a later one.
+    ///
+    /// # Errors
+    /// Fails if the directory cannot be changed or synced. The call can be repeated.
+    pub fn confirm_in(&mut self, epoch: LeaderEpoch) -> Result<(), DiskError> {
+        if self.confirmed_in >= Some(epoch) {
+            return Ok(());
+        }
+        let path = |epoch| self.dir.join(format!("{CONFIRMATION_PREFIX}{epoch}"));
+        self.disk.open(&path(epoch), OpenMode::Create)?;
+        self.disk.sync_dir(&self.dir)?;
+        let previous = self.confirmed_in.map(path);
+        self.confirmed_in = Some(epoch);
+        previous.map_or(Ok(()), |previous| remove_if_exists(&*self.disk, &previous))
+    }
+}
+
+/// [`Log::confirmed_in`] for a log that is not open.
+///
+/// # Errors
+/// Fails if the directory cannot be listed.
+pub fn read_confirmed_in(disk: &dyn Disk, dir: &Path) -> Result<Option<LeaderEpoch>, DiskError> {
+    Ok(disk.list(dir)?.iter().filter_map(|entry| parse_confirmation(&entry.name)).max())
+}
