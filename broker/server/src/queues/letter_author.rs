@@ -37,19 +37,39 @@ fn decode(mut value: &str) -> Option<Author> {
     Some(Author { principal: principal.parse().ok()?, groups, host: host.parse().ok()? })
 }
 
-/// Fails if an author may not read the topic `source`. The author's permissions on the dead letter topic do not matter: it could
-/// give them up until the letters are written, or read the letters with another account.
-pub(super) fn check(image: &Image, settings: &BrokerSettings, group: &str, source: &str) -> Result<(), String> {
+/// Fails if an author may not read the topic `source`, whose letters go to `target`. The author's own permissions on `target` do
+/// not matter: it could give them up until the letters are written, or read the letters with another account.
+///
+/// The author may have left its groups since the change. The permissions of a group therefore count only while that group may
+/// write to `target`, so that it could have made the change itself. The denials of all groups count.
+pub(super) fn check(
+    image: &Image,
+    settings: &BrokerSettings,
+    group: &str,
+    source: &str,
+    target: &str,
+) -> Result<(), String> {
     let Some((own, authorizer)) = image.group_settings(group).zip(settings.authorizer()) else { return Ok(()) };
-    let may_read = |Author { principal, groups, host }: &Author| {
+    let acls = image.acls();
+    for value in DEAD_LETTER_AUTHORS.into_iter().filter_map(|name| own.get(name)) {
+        let Some(Author { principal, groups, host }) = &decode(value) else {
+            return Err(format!("the author of the group's dead letters is unreadable; set {DEAD_LETTER_TOPIC} again"));
+        };
         let (operation, resource) = (Operation::Read, ResourceType::Topic);
-        authorizer.allows(image.acls(), &Action { principal, groups, host: *host, operation, resource, name: source })
-    };
-    let mut authors = DEAD_LETTER_AUTHORS.into_iter().filter_map(|name| own.get(name)).map(|value| decode(value));
-    let Some(author) = authors.find(|author| !author.as_ref().is_some_and(may_read)) else { return Ok(()) };
-    let author = author.map(|author| format!("{} {}", author.host, author.principal)).unwrap_or_default();
-    Err(format!(
-        "the client {author:?} has set up the group's dead letters, but may not read topic {source}; allow that, or set \
-         {DEAD_LETTER_TOPIC} again with another account"
-    ))
+        let read = Action { principal, groups, host: *host, operation, resource, name: source };
+        let writers = Action { operation: Operation::Write, name: target, ..read }.allowed_groups(acls);
+        let problem = if !authorizer.allows(acls, &read) {
+            format!("may not read topic {source}")
+        } else if !authorizer.allows(acls, &Action { groups: &writers, ..read }) {
+            format!("may read topic {source} only through a team that may not write to {target}")
+        } else {
+            continue;
+        };
+        let author = format!("{host} {principal}");
+        return Err(format!(
+            "the client {author:?} has set up the group's dead letters, but {problem}; allow that, or set \
+             {DEAD_LETTER_TOPIC} again with another account"
+        ));
+    }
+    Ok(())
 }

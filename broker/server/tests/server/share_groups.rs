@@ -10,6 +10,7 @@ use odradek_model::{DEAD_LETTER_TOPIC, Principal, TopicIdPartition};
 use odradek_partition::Isolation;
 use odradek_records::{BatchBuilder, BatchOptions};
 use odradek_security::acl::{Acl, Operation, PatternType, Permission, ResourceType};
+use odradek_security::sasl::{MAX_GROUPS, TokenIdentity};
 use odradek_server::queues::client::read;
 use odradek_share_state::{ShareKey, StateError};
 use odradek_wire::ErrorCode;
@@ -26,7 +27,7 @@ use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-use crate::authorization::ask_as;
+use crate::authorization::{ask_as, client};
 use crate::consumer_groups::{self, allow};
 use crate::group_settings::set;
 use crate::settings::{SET, alter_one, changes};
@@ -347,6 +348,35 @@ async fn the_author_of_a_dead_letter_topic_and_the_author_of_a_later_change_are_
         assert_eq!(alter_one(&cluster, set("g", DEAD_LETTER_TOPIC, "dlq.g")).await.0, 0);
         wait_until_async("the letter is written", || letters(&cluster) > 0).await;
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_former_member_of_a_team_gets_none_of_its_jobs_as_dead_letters() {
+    let (cluster, key) = cluster(&[]).await;
+    let allow_principal = |principal: &str, operation, name: &str| {
+        let (principal, name, host) = (principal.to_owned(), name.to_owned(), "*".to_owned());
+        let (resource, pattern, permission) = (ResourceType::Topic, PatternType::Literal, Permission::Allow);
+        let acl = Acl { resource, pattern, name, principal, host, operation, permission };
+        cluster.decide(&ControllerCommand::CreateAcls(CreateAcls { acls: vec![acl] }));
+    };
+    allow_principal("Group:team", Operation::Read, "open");
+    // Neither a permission for everybody nor one for another of Bob's groups makes the topic the team's own.
+    allow_principal("User:*", Operation::Write, "dlq.g");
+    allow_principal("Group:visitors", Operation::All, "dlq.g");
+    divert_dead_letters(&cluster).await;
+    // The most groups that a token can have. With their escaped quotes, they almost fill the value of a setting.
+    let padding = (2..MAX_GROUPS).map(|number| format!("{number:03}{}", "\"".repeat(60)));
+    let groups = padding.chain(["team".to_owned(), "visitors".to_owned()]).collect();
+    let bob = client("bob");
+    bob.token.set(TokenIdentity { groups, ..TokenIdentity::default() });
+    let resources = vec![set("g", DEAD_LETTER_TOPIC, "dlq.g")];
+    let started =
+        start_from(&cluster.broker, &IncrementalAlterConfigsRequest { resources, validate_only: false }, 1, &bob);
+    assert_eq!(answered::<IncrementalAlterConfigsRequest>(started).await.responses[0].error_code, 0);
+    assert_eq!(reset(&cluster, "alice", "open", 0).await, 0);
+    assert_letter_waits(&cluster, &key).await;
+    allow_principal("Group:team", Operation::Write, "dlq.g");
+    wait_until_async("the letter is written", || letters(&cluster) > 0).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

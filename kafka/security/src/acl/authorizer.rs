@@ -111,6 +111,18 @@ impl AuthorizerSettings {
     }
 }
 
+impl Action<'_> {
+    /// The client's groups that an ACL allows the action by their name, in sorted order. Denials are not considered.
+    pub fn allowed_groups(&self, acls: &AclIndex) -> Vec<String> {
+        let allows = |acl: &&Acl| {
+            acl.permission == Permission::Allow && implies(acl.operation, self.operation) && applies_to(acl, self)
+        };
+        let principals = acls.of_resource(self.resource, self.name).filter(allows).map(|acl| &acl.principal);
+        let groups = principals.filter_map(|principal| principal.strip_prefix(GROUP_KIND)?.strip_prefix(':'));
+        groups.map(str::to_owned).collect::<BTreeSet<_>>().into_iter().collect()
+    }
+}
+
 /// Whether the ACL is about this principal or one of its groups, and about this host.
 fn applies_to(acl: &Acl, action: &Action<'_>) -> bool {
     let Principal { kind, name } = action.principal;

@@ -60,7 +60,7 @@ async fn write_batch(
     let Some(name) = config.dead_letter_topic.filter(|name| name != replica.topic.as_str()) else {
         return Ok(letters.last().map(|letter| LetterProgress { postponed_below: 0, done_below: letter.last + 1 }));
     };
-    letter_author::check(&image, &queues.settings, &key.group, replica.topic.as_str())?;
+    letter_author::check(&image, &queues.settings, &key.group, replica.topic.as_str(), &name)?;
     let target = LetterTarget::find(&image, &queues.settings, &name, key.partition.partition)?;
     let origin = Origin {
         replica,
