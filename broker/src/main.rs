@@ -114,14 +114,9 @@ fn main() -> ExitCode {
         Verb::Recover { config, without, dry_run } => recover(&config, &without, dry_run),
         Verb::SetAside(verb) => set_aside(verb),
     };
-    match outcome {
-        Ok(()) => ExitCode::SUCCESS,
-        Err(error) => {
-            let line = format!("{error:#}").replace('\n', " ");
-            let _ = writeln!(std::io::stderr(), "odradek-broker: {line}");
-            ExitCode::FAILURE
-        }
-    }
+    let failure = outcome.err().map(|error| format!("odradek-broker: {error:#}").replace('\n', " ") + "\n");
+    logging::finish(failure.as_deref());
+    if failure.is_none() { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }
 
 fn run(path: &std::path::Path, check: bool) -> anyhow::Result<()> {

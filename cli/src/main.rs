@@ -54,7 +54,6 @@ mod transaction;
 mod user;
 mod volume;
 
-use std::io::Write as _;
 use std::process::ExitCode;
 
 use clap::{CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
@@ -193,14 +192,15 @@ fn parse() -> Arguments {
 }
 
 fn main() -> ExitCode {
-    let error = match run(parse()) {
+    let outcome = run(parse());
+    let failure = outcome.as_ref().err().filter(|error| !error.is::<ClosedOutput>());
+    let last_line = failure.map(|error| format!("odradek: {}\n", plugin::adapt(next_steps::message(error))));
+    odradek_assembly::logging::finish(last_line.as_deref());
+    let error = match outcome {
         Ok(code) => return code,
+        Err(error) if error.is::<ClosedOutput>() => return ExitCode::SUCCESS,
         Err(error) => error,
     };
-    if error.is::<ClosedOutput>() {
-        return ExitCode::SUCCESS;
-    }
-    let _ = writeln!(std::io::stderr(), "odradek: {}", plugin::adapt(next_steps::message(&error)));
     let is_invalid = matches!(error.downcast_ref(), Some(odradek_admin::Error::Invalid { .. }));
     if is_invalid || error.is::<UsageError>() { ExitCode::from(USAGE) } else { ExitCode::FAILURE }
 }

@@ -1,8 +1,11 @@
 // SPDX-License-Identifier: Apache-2.0
 //! Sets up logging to stderr, and changes its levels while the process runs.
+mod line_queue;
+
 use std::collections::BTreeMap;
-use std::io::IsTerminal as _;
+use std::io::{IsTerminal as _, Write as _};
 use std::sync::Arc;
+use std::time::Duration;
 
 use odradek_server::loggers::{LogFilter, TargetLevels};
 use parking_lot::Mutex;
@@ -15,12 +18,16 @@ use tracing_subscriber::layer::{Context, Layer, SubscriberExt as _};
 use tracing_subscriber::reload;
 use tracing_subscriber::util::SubscriberInitExt as _;
 
+use self::line_queue::QueueWriter;
 use crate::config::{LogConfig, LogFormat};
 use crate::virtual_process;
 
 /// kube-client logs each failed request as an error. Its callers log failures with their context, so its own lines
 /// are off by default. The configured filter comes later and takes precedence.
 const DEFAULT_FILTER: &str = "kube_client=off";
+
+/// How long the exit waits for the last lines. A working pipe takes a full queue of lines in far less time.
+const FINISH_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The levels of this process; `None` before [`start`].
 static LEVELS: Mutex<Option<Levels>> = Mutex::new(None);
@@ -127,21 +134,24 @@ pub enum LoggingError {
     /// The filter could not be replaced.
     #[error(transparent)]
     Reload(#[from] reload::Error),
+    /// The thread that writes the lines could not be started.
+    #[error("cannot start the thread for log lines")]
+    Thread(#[source] std::io::Error),
 }
 
-/// Sets up logging for the process. RUST_LOG takes precedence over the configured level.
+/// Sets up logging for the process, which must call [`finish`] before it exits. RUST_LOG takes precedence over the configured level.
 ///
 /// # Errors
-/// Returns [`LoggingError::Filter`] if the level is not a valid filter, and [`LoggingError::Taken`] if the process
-/// already has a tracing subscriber.
+/// Returns [`LoggingError::Filter`] if the level is not a valid filter, [`LoggingError::Taken`] if the process
+/// already has a tracing subscriber, and [`LoggingError::Thread`] if the system has no further thread.
 pub fn start(config: &LogConfig) -> Result<(), LoggingError> {
     let level = match std::env::var("RUST_LOG") {
         Ok(level) if !level.is_empty() => level,
         _ => config.level.clone().unwrap_or_else(|| "info".to_owned()),
     };
     // Threads of a killed broker fail until they end. A killed process would log nothing.
-    let writer = std::io::stderr.with_filter(|_| !virtual_process::is_killed());
-    // A line that cannot be written is lost. The report of that error would go to stderr too, and panic.
+    let writer = (|| QueueWriter).with_filter(|_| !virtual_process::is_killed());
+    // The subscriber would print its own errors directly to stderr, which can block or panic.
     let builder = tracing_subscriber::fmt().log_internal_errors(false).with_max_level(Level::TRACE).with_writer(writer);
     match config.format {
         LogFormat::Text => install(builder.with_ansi(std::io::stderr().is_terminal()).finish(), level),
@@ -149,10 +159,22 @@ pub fn start(config: &LogConfig) -> Result<(), LoggingError> {
     }
 }
 
+/// Writes the last line of the process, which must end with a line feed, after all log lines. Gives up after a short time if
+/// stderr is blocked, so that the process can exit.
+pub fn finish(last_line: Option<&str>) {
+    let is_started = LEVELS.lock().is_some();
+    if is_started {
+        line_queue::finish(last_line, FINISH_TIMEOUT);
+    } else if let Some(line) = last_line {
+        _ = std::io::stderr().write_all(line.as_bytes());
+    }
+}
+
 fn install(subscriber: impl Subscriber + Send + Sync, configured: String) -> Result<(), LoggingError> {
     let targets = filter(&configured)?;
     let (filter, handle) = reload::Layer::new(ProcessFilter { common: targets.clone(), by_broker: BTreeMap::new() });
     subscriber.with(filter).try_init()?;
+    line_queue::start().map_err(LoggingError::Thread)?;
     let replace = Box::new(move |filter: ProcessFilter| handle.reload(filter));
     let levels = Levels { present: configured.clone(), configured, targets, overrides: BTreeMap::new(), replace };
     *LEVELS.lock() = Some(levels);

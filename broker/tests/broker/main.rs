@@ -338,3 +338,20 @@ fn a_broker_serves_while_its_log_lines_cannot_be_written() {
     let process = Process::spawn("odradek-broker", command, &site.config_file()).unwrap();
     Broker { process, http: site.http }.wait_until_ready();
 }
+
+#[test]
+fn a_broker_serves_and_stops_while_nothing_reads_its_output() {
+    let root = tempfile::tempdir().unwrap();
+    let site = Site::new(root.path(), "broker", 0);
+    site.configure(root.path(), "one", &[&site]);
+    let (_unread, mut writer) = std::io::pipe().unwrap();
+    let mut command = site.builder().command("run").unwrap();
+    command.stdin(Stdio::null()).stdout(writer.try_clone().unwrap()).stderr(writer.try_clone().unwrap());
+    // Keeps the pipe full until the end of the test.
+    std::thread::spawn(move || std::io::copy(&mut std::io::repeat(b'\n'), &mut writer));
+    // There is no log to show.
+    let process = Process::spawn("odradek-broker", command, &site.config_file()).unwrap();
+    let mut broker = Broker { process, http: site.http };
+    broker.wait_until_ready();
+    assert!(broker.process.terminate(TIMEOUT).unwrap().0.success());
+}

@@ -97,7 +97,6 @@ impl ActiveLog {
             is_blocked.set(1);
             writing.await;
             is_blocked.set(0);
-            // The broker's log may go to the same reader, so a warning before this could have blocked a thread of the runtime.
             tracing::warn!(
                 "the output of the audit log was blocked, and changes were rejected meanwhile; it works again"
             );
