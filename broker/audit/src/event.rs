@@ -8,7 +8,7 @@ use odradek_model::{Principal, Timestamp};
 /// Container runtimes split longer lines, after which a collector cannot parse them.
 pub const MAX_LINE_BYTES: usize = 8 * 1024;
 /// The longest text after escaping. It holds the name of any topic or user in ASCII.
-const MAX_TEXT_BYTES: usize = 400;
+pub const MAX_TEXT_BYTES: usize = 400;
 /// A line consists of two [`Fields`], for the action and for the caller, and of less than 1 KiB for its origin and its result.
 const MAX_FIELDS_BYTES: usize = (MAX_LINE_BYTES - 1024) / 2;
 /// Ends a text that was cut.
@@ -54,6 +54,21 @@ impl EventType {
     }
 }
 
+/// The bytes that a text needs in a line. [`Fields::text`] cuts a text that needs more than [`MAX_TEXT_BYTES`].
+pub fn escaped_len(text: &str) -> usize {
+    let bytes = |character| match character {
+        '"' | '\\' => 2,
+        _ if is_written_as_number(character) => "\\u0000".len(),
+        _ => character.len_utf8(),
+    };
+    text.chars().map(bytes).sum()
+}
+
+/// Terminals act on control characters, and some collectors end a line at the two separators.
+fn is_written_as_number(character: char) -> bool {
+    character.is_control() || matches!(character, '\u{2028}' | '\u{2029}')
+}
+
 /// Members of a JSON object, each with a comma before it. Names must not need escaping.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Fields(String);
@@ -71,8 +86,7 @@ impl Fields {
             let before = self.0.len();
             match character {
                 '"' | '\\' => self.0.extend(['\\', character]),
-                // Terminals act on control characters, and some collectors end a line at the two separators.
-                _ if character.is_control() || matches!(character, '\u{2028}' | '\u{2029}') => {
+                _ if is_written_as_number(character) => {
                     _ = write!(self.0, "\\u{:04x}", u32::from(character));
                 }
                 _ => self.0.push(character),

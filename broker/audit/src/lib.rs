@@ -15,6 +15,6 @@ mod summaries;
 mod tests;
 mod topic_buffer;
 
-pub use event::{Activity, Caller, EventType, Fields, MAX_LINE_BYTES};
+pub use event::{Activity, Caller, EventType, Fields, MAX_LINE_BYTES, MAX_TEXT_BYTES, escaped_len};
 pub use log::{AuditLog, Batch, Begun, ChangeList, ChangeResult, NotAdmitted, Now, OpenChanges, Origin};
 pub use topic_buffer::TopicBuffer;

@@ -11,6 +11,7 @@ mod topics;
 
 use std::fmt::{Display, Write as _};
 
+use odradek_audit::{MAX_TEXT_BYTES, escaped_len};
 use odradek_metadata::Image;
 use odradek_wire::{ErrorCode, Request, Text};
 
@@ -62,15 +63,41 @@ fn listed<T: Display>(items: impl IntoIterator<Item = T>) -> String {
 /// Like [`listed`], but complete: each part is for a line of its own. Otherwise a client could hide an item behind many others. An
 /// empty list has one empty part.
 fn in_parts<T: Display>(items: impl IntoIterator<Item = T>) -> Vec<String> {
-    /// Below the length at which a text is cut.
-    const PART_BYTES: usize = 380;
-    let mut parts = vec![String::new()];
+    const SEPARATOR: &str = ", ";
+    let (mut parts, mut last_bytes) = (vec![String::new()], 0);
     for item in items.into_iter().map(|item| item.to_string()) {
+        let item_bytes = escaped_len(&item);
+        let joined_bytes = last_bytes + SEPARATOR.len() + item_bytes;
+        last_bytes = item_bytes;
         match parts.last_mut() {
             Some(last) if last.is_empty() => *last = item,
-            Some(last) if last.len() + item.len() < PART_BYTES => last.extend([", ", &item]),
+            Some(last) if joined_bytes <= MAX_TEXT_BYTES => {
+                last.extend([SEPARATOR, &item]);
+                last_bytes = joined_bytes;
+            }
             _ => parts.push(item),
         }
     }
     parts
+}
+
+#[cfg(test)]
+mod tests {
+    use odradek_audit::Fields;
+
+    use super::*;
+
+    #[test]
+    fn no_part_is_cut_even_if_its_items_are_escaped() {
+        for padding in ["", "x", "\"", "\n", "\u{2028}"] {
+            let items: Vec<String> =
+                (0..500).map(|number| format!("{number}{}", padding.repeat(number % 60))).collect();
+            let parts = in_parts(&items);
+            assert_eq!(parts.join(", "), items.join(", "));
+            for part in parts {
+                let fields = format!("{:?}", Fields::default().text("settings", &part));
+                assert!(!fields.contains('…'), "{fields}");
+            }
+        }
+    }
 }
