@@ -8,14 +8,15 @@ use odradek_client_metrics::SUBSCRIPTION_SETTINGS;
 use odradek_http::{Uri, printable};
 use odradek_metadata::{BrokerSettingsScope, Image};
 use odradek_model::{
-    BrokerId, BrokerSetting, GroupSetting, LOG_LEVEL, OPERATOR_RESOURCE, TopicSettings, UPLOADS_PAUSED,
-    operator_setting,
+    BrokerId, BrokerSetting, GroupSetting, LOG_LEVEL, OPERATOR_RESOURCE, PURGE_TOPIC, RESTORE_TOPIC, TopicId,
+    TopicSettings, UPLOADS_PAUSED, operator_setting,
 };
 use odradek_wire::Text;
 use odradek_wire::messages::{
     AlterConfigOp, AlterConfigsRequest, AlterConfigsResourceResponse, AlterConfigsResponse, ConfigResourceType,
     IncrementalAlterConfigsRequest, IncrementalAlterConfigsResponse,
 };
+use uuid::Uuid;
 
 use super::{Changes, Rejection};
 use crate::audit::{ChangeSet, Resource, Results};
@@ -52,6 +53,9 @@ pub(super) fn loggable_value<'a>(kind: ConfigResourceType, name: &str, value: &'
 struct Configured<'a> {
     kind: ConfigResourceType,
     resource: Resource,
+    /// What the response calls the resource.
+    key: String,
+    image: &'a Image,
     stored: Cow<'a, BTreeMap<String, String>>,
 }
 
@@ -77,17 +81,34 @@ impl<'a> Configured<'a> {
             }
             ConfigResourceType::BrokerLogger => (Resource::new("brokerLogger", name), None),
         };
-        Some(Self { kind, resource: resource.with_key(&key(resource_type, name)), stored: stored.unwrap_or_default() })
+        let key = key(resource_type, name);
+        Some(Self { kind, resource: resource.with_key(&key), key, image, stored: stored.unwrap_or_default() })
     }
 
     /// `field` says what is done with `value`. Without a value, the setting returns to its default.
     fn add(&self, setting: &str, field: &str, value: Option<&str>, changes: &mut ChangeSet) {
+        if let (ConfigResourceType::Broker, RESTORE_TOPIC | PURGE_TOPIC, Some(value)) = (self.kind, setting, value) {
+            return self.add_topic_request(setting, value, changes);
+        }
         let shown = |value| loggable_value(self.kind, setting, value);
         let details = Fields::default()
             .text("setting", setting)
             .optional_text("old", self.stored.get(setting).map(|old| shown(old)).as_deref())
             .optional_text(field, value.map(shown).as_deref());
         changes.add(&self.resource, &details);
+    }
+
+    /// A restore or a purge is sent like a setting of the brokers, but people search for it by its topics. So it gets a line for the
+    /// original, and a restore another one for the copy.
+    fn add_topic_request(&self, setting: &str, value: &str, changes: &mut ChangeSet) {
+        let value = value.split_whitespace().collect::<Vec<_>>().join(" ");
+        let details = Fields::default().text("setting", setting).text("new", &value);
+        for word in value.split(' ').take(if setting == RESTORE_TOPIC { 2 } else { 1 }) {
+            let id = word.strip_prefix("id:").and_then(|id| Uuid::try_parse(id).ok());
+            let deleted = id.and_then(|id| self.image.deleted_tiered_topic(TopicId(id)));
+            let name = deleted.map_or(word, |topic| topic.name.as_str());
+            changes.add(&Resource::new("topic", name).with_key(&self.key), &details);
+        }
     }
 }
 
