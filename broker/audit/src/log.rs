@@ -2,7 +2,7 @@
 //! Turns events into lines, and queues the lines until the caller takes them.
 //!
 //! Changes have a queue of their own, which is taken first and never drops a line. All other events are counted in tables, and
-//! their lines are dropped only if both the table and the queue are full.
+//! they are lost only if the table is full and their line exceeds the queue's memory or a rate.
 use std::collections::VecDeque;
 use std::fmt::Write as _;
 use std::sync::Arc;
@@ -10,7 +10,7 @@ use std::sync::Arc;
 use odradek_model::{AllowanceHolder, Allowances, MonotonicTime, Timestamp};
 
 use crate::event::{Activity, Caller, EventType, Fields, MAX_LINE_BYTES};
-use crate::line_rate::LineRate;
+use crate::line_rate::{LineRate, SharedRate};
 use crate::summaries::{Summaries, Summary};
 
 /// Memory for the lines of changes, from their admission until their results are taken. A request may have half of it, which
@@ -22,6 +22,15 @@ const LINE_BYTES: usize = 128;
 /// a container's log by default. So one account cannot rotate a line away before a collector has read it.
 const BURST_LINES: i64 = 20_000;
 const LINES_PER_SECOND: i64 = 100;
+/// The rate of all holders together. It exceeds the rate of one holder, and applies separately to changes, to reads and to other
+/// uses. The three bursts add up to 90,000 lines or 46 MB, still less than the kubelet keeps.
+const SHARED_BURST_LINES: i64 = 30_000;
+const SHARED_LINES_PER_SECOND: i64 = 125;
+/// What each holder may still cause while others have used up a shared rate: 200 changes at once, more than an application makes
+/// when it starts. The reserves of 75 holders add up to one more shared burst, and then to 200 kB/s, of which the kubelet keeps four
+/// minutes.
+const RESERVE_LINES: i64 = 400;
+const RESERVE_LINES_PER_SECOND: i64 = 5;
 /// For the rate, a longer line counts as several.
 const USUAL_LINE_BYTES: usize = 512;
 /// The lines of refusals each second, for one holder and for all. Attackers choose their names, so these limits are low.
@@ -87,6 +96,9 @@ pub enum NotAdmitted {
     TooLong,
     /// The holder has caused too many lines, and may try again after this many milliseconds.
     TooFast(i64),
+    /// All holders together have caused too many lines, and the request exceeds the holder's reserve. The holder may try again
+    /// after this many milliseconds.
+    Busy(i64),
     /// Earlier changes use up the holder's allowance of the memory, until they are finished and taken.
     Full,
 }
@@ -194,6 +206,12 @@ pub struct AuditLog<K> {
     change_memory: Allowances<K>,
     others: OtherLines<K>,
     rate: LineRate<K>,
+    shared_change_rate: SharedRate<K>,
+    /// Only existing topics can be read, whereas a client can invent any number of groups for commits. Reads therefore have a
+    /// rate of their own, so that the cheaper flood cannot hide them.
+    shared_read_rate: SharedRate<K>,
+    /// For logins, writes and commits.
+    shared_use_rate: SharedRate<K>,
     uses: Summaries<K>,
     uses_due: MonotonicTime,
     refusals: Summaries<K>,
@@ -203,6 +221,9 @@ pub struct AuditLog<K> {
     anonymous_refusals: [u64; 2],
     /// The events that were lost since the last line of the type `gap`.
     unreported_losses: u64,
+    /// Whether a line `gap` has reported losses in this interval of refusals. Later losses wait for the next interval, since a
+    /// line for each lost event would be a flood of its own.
+    has_recent_gap: bool,
     losses: u64,
     /// A buffer for the keys of summaries.
     key: Vec<u8>,
@@ -226,6 +247,9 @@ impl<K: AllowanceHolder> AuditLog<K> {
             change_memory: Allowances::new(CHANGE_BYTES),
             others,
             rate: LineRate::new(BURST_LINES, LINES_PER_SECOND),
+            shared_change_rate: shared_rate(),
+            shared_read_rate: shared_rate(),
+            shared_use_rate: shared_rate(),
             uses: Summaries::new(summary_bytes),
             uses_due: MonotonicTime(now.monotonic.0 + USE_INTERVAL_MS),
             refusals: Summaries::new(REFUSAL_BYTES),
@@ -233,12 +257,13 @@ impl<K: AllowanceHolder> AuditLog<K> {
             refusal_rates: (LineRate::new(own, own), LineRate::new(all, all)),
             anonymous_refusals: [0; 2],
             unreported_losses: 0,
+            has_recent_gap: false,
             losses: 0,
             key: Vec::new(),
         }
     }
 
-    /// Queues a line `begun` for each change, and empties the list. The operator `is_exempt` from the rate, and from what other
+    /// Queues a line `begun` for each change, and empties the list. The operator `is_exempt` from the rates, and from what other
     /// holders leave of the memory.
     ///
     /// # Errors
@@ -251,7 +276,11 @@ impl<K: AllowanceHolder> AuditLog<K> {
         list: &mut ChangeList,
         now: Now,
     ) -> Result<Begun<K>, NotAdmitted> {
-        let wait_ms = if is_exempt { 0 } else { self.rate.wait_ms(holder, now.monotonic) };
+        let fields = caller.identity(true).and(&caller.details());
+        let weights = list.changes.iter().map(|change| weight(change.as_str().len() + fields.as_str().len()));
+        let lines = 2 * weights.sum::<usize>();
+        let wait_ms = self.rate.wait_ms(holder, now.monotonic);
+        let shared_wait_ms = self.shared_change_rate.wait_ms(holder, lines, now.monotonic);
         let has_room = if is_exempt {
             self.change_memory.used_by(holder) + list.bytes <= CHANGE_BYTES / 2
         } else {
@@ -259,17 +288,19 @@ impl<K: AllowanceHolder> AuditLog<K> {
         };
         if list.is_too_long() {
             return Err(NotAdmitted::TooLong);
-        } else if wait_ms > 0 {
+        } else if wait_ms > 0 && !is_exempt {
             return Err(NotAdmitted::TooFast(wait_ms));
+        } else if shared_wait_ms > 0 && !is_exempt {
+            return Err(NotAdmitted::Busy(shared_wait_ms));
         } else if !has_room {
             return Err(NotAdmitted::Full);
         }
         let ChangeList { changes, bytes } = std::mem::take(list);
         self.change_memory.add(holder, bytes);
-        let source = Arc::new(Source { holder: holder.clone(), fields: caller.identity(true).and(&caller.details()) });
+        let source = Arc::new(Source { holder: holder.clone(), fields });
         if !is_exempt {
-            let lines = changes.iter().map(|change| weight(change.as_str().len() + source.fields.as_str().len()));
-            self.rate.charge(holder, 2 * lines.sum::<usize>(), now.monotonic);
+            self.rate.charge(holder, lines, now.monotonic);
+            self.shared_change_rate.charge(holder, lines, now.monotonic);
         }
         for change in &changes {
             let (source, change) = (Arc::clone(&source), change.clone());
@@ -326,7 +357,7 @@ impl<K: AllowanceHolder> AuditLog<K> {
         if wait_ms == 0 || is_flood {
             let first = activity.fields().and(&caller.identity(true)).and(&caller.details()).number("count", 1);
             let first = if bytes > 0 { first.number("bytes", bytes) } else { first };
-            if self.push_charged(holder, activity.kind, first, now) {
+            if self.push_use(holder, activity.kind, first, now) {
                 (summary.count, summary.bytes) = (0, 0);
             }
         }
@@ -338,7 +369,7 @@ impl<K: AllowanceHolder> AuditLog<K> {
                 break;
             };
             let may_write = wait_ms == 0 || is_flood;
-            if oldest.count > 0 && !(may_write && self.push_charged(holder, oldest.kind, oldest.line(), now)) {
+            if oldest.count > 0 && !(may_write && self.push_use(holder, oldest.kind, oldest.line(), now)) {
                 self.lose(oldest.count);
             }
         }
@@ -350,8 +381,17 @@ impl<K: AllowanceHolder> AuditLog<K> {
         if self.uses.memory.used_by(holder) >= FLOOD_BYTES { self.rate.wait_ms(holder, now.monotonic) } else { 0 }
     }
 
-    fn push_charged(&mut self, holder: &K, kind: EventType, fields: Fields, now: Now) -> bool {
-        self.rate.charge(holder, weight(fields.as_str().len()), now.monotonic);
+    /// Queues a line about uses, unless the shared rate or the holder's memory is used up. A throttle alone would not bound these
+    /// lines, because it slows each connection only after its request. The shared rate throttles no client, since one tenant could
+    /// then slow down the reads and writes of another.
+    fn push_use(&mut self, holder: &K, kind: EventType, fields: Fields, now: Now) -> bool {
+        let lines = weight(fields.as_str().len());
+        self.rate.charge(holder, lines, now.monotonic);
+        let shared = if kind == EventType::Read { &mut self.shared_read_rate } else { &mut self.shared_use_rate };
+        if shared.wait_ms(holder, lines, now.monotonic) > 0 {
+            return false;
+        }
+        shared.charge(holder, lines, now.monotonic);
         self.others.push(Some(holder), kind, fields, now.wall_ms)
     }
 
@@ -399,8 +439,13 @@ impl<K: AllowanceHolder> AuditLog<K> {
         if now.monotonic >= self.refusals_due {
             self.refusals_due = MonotonicTime(now.monotonic.0 + REFUSAL_INTERVAL_MS);
             self.report_refusals(now, false);
+            self.has_recent_gap = false;
+            self.report_losses(now.wall_ms);
             self.rate.forget_idle(now.monotonic);
             self.refusal_rates.0.forget_idle(now.monotonic);
+            for shared in [&mut self.shared_change_rate, &mut self.shared_read_rate, &mut self.shared_use_rate] {
+                shared.forget_idle(now.monotonic);
+            }
         }
         if now.monotonic >= self.uses_due {
             self.uses_due = MonotonicTime(now.monotonic.0 + USE_INTERVAL_MS);
@@ -435,6 +480,7 @@ impl<K: AllowanceHolder> AuditLog<K> {
     fn report_losses(&mut self, now_ms: Timestamp) {
         let lost = std::mem::take(&mut self.unreported_losses);
         if lost > 0 {
+            self.has_recent_gap = true;
             self.others.push(None, EventType::Gap, Fields::default().number("count", lost), now_ms);
         }
     }
@@ -456,7 +502,9 @@ impl<K: AllowanceHolder> AuditLog<K> {
 
     /// Whether [`Self::take`] would return lines.
     pub fn has_lines(&self) -> bool {
-        !self.changes.is_empty() || !self.others.lines.is_empty() || self.unreported_losses > 0
+        !self.changes.is_empty()
+            || !self.others.lines.is_empty()
+            || (self.unreported_losses > 0 && !self.has_recent_gap)
     }
 
     /// Takes the next lines: those about changes if there are any, and as many as fit into `max_bytes`, but at least one.
@@ -464,7 +512,7 @@ impl<K: AllowanceHolder> AuditLog<K> {
     /// # Panics
     /// Panics if a line is longer than [`MAX_LINE_BYTES`], which the bounds of [`Fields`] rule out.
     pub fn take(&mut self, max_bytes: usize, now_ms: Timestamp) -> Option<Batch> {
-        if self.others.lines.is_empty() {
+        if self.others.lines.is_empty() && !self.has_recent_gap {
             self.report_losses(now_ms);
         }
         // The line `start` comes before any change.
@@ -509,6 +557,11 @@ fn report<K: AllowanceHolder>(summaries: &mut Summaries<K>, lines: &mut OtherLin
     summaries.report_all(now.wall_ms, |holder, summary| {
         lines.push(Some(holder).filter(|_| !is_last), summary.kind, summary.line(), now.wall_ms)
     });
+}
+
+fn shared_rate<K: AllowanceHolder>() -> SharedRate<K> {
+    let common = LineRate::new(SHARED_BURST_LINES, SHARED_LINES_PER_SECOND);
+    SharedRate::new(common, LineRate::new(RESERVE_LINES, RESERVE_LINES_PER_SECOND))
 }
 
 fn memory_of(fields: &Fields) -> usize {

@@ -41,6 +41,12 @@ impl User {
         log.record_use(&self.account, &self.caller(), &activity, 100, at(now_ms))
     }
 
+    /// Commits for a new group, and ignores the throttle.
+    fn commit(&self, log: &mut AuditLog<Account>, name: &str, now_ms: i64) {
+        let activity = Activity { kind: EventType::Commit, action: "OffsetCommit", resource: "group", name };
+        log.record_use(&self.account, &self.caller(), &activity, 0, at(now_ms));
+    }
+
     fn deny(&self, log: &mut AuditLog<Account>, name: &str, now_ms: i64) {
         let activity = Activity { kind: EventType::Denied, action: "Fetch", resource: "topic", name };
         log.record_refusal(&self.account, &self.caller(), &activity, Fields::default, at(now_ms));
@@ -213,12 +219,67 @@ fn only_the_operator_may_exceed_the_rate_of_changes() {
 }
 
 #[test]
+fn many_accounts_share_one_rate_of_changes_but_cannot_stop_another_account() {
+    let (mut log, alice, mut written) = (log(), User::new("alice"), 0);
+    let tenant: Vec<User> = (0..20).map(|number| User::new(&format!("tenant-{number}"))).collect();
+    for now_ms in (0..=100_000).step_by(1000) {
+        for (user, topics) in tenant.iter().flat_map(|user| [1000, 100, 1].map(|topics| (user, topics))) {
+            written += user.delete(&mut log, topics, now_ms).map_or(0, |()| 2 * topics);
+            while log.take(usize::MAX, 0).is_some() {}
+        }
+        // She always comes last, when the tenant has taken all that it can get.
+        assert_eq!(alice.delete(&mut log, if now_ms == 0 { 200 } else { 2 }, now_ms), Ok(()));
+    }
+    // The shared rate, one request beyond it, and the reserves.
+    assert!((30_000..=30_000 + 100 * 125 + 2000 + 20 * (400 + 100 * 5)).contains(&written), "{written}");
+    assert!(matches!(alice.delete(&mut log, 1000, 100_000), Err(NotAdmitted::Busy(_))));
+    assert_eq!(User::new("operator").delete(&mut log, 1000, 100_000), Ok(()));
+    assert_eq!(alice.delete(&mut log, 1000, 120_000), Ok(()));
+}
+
+#[test]
+fn reads_beyond_the_shared_rate_are_counted_or_reported_as_lost() {
+    let (mut log, mut all) = (log(), Vec::new());
+    let tenant: Vec<User> = (0..10).map(|number| User::new(&format!("tenant-{number}"))).collect();
+    for topic in 0..6000 {
+        for user in &tenant {
+            user.read(&mut log, &format!("t{topic}"), 0);
+        }
+        all.extend(lines(&mut log));
+    }
+    assert!(all.len() <= 30_000 + 10 * 400 + 1, "only one of them may be a gap: {}", all.len());
+    assert_eq!(User::new("alice").read(&mut log, "pay", 0), 0);
+    assert_eq!(lines(&mut log)[0]["name"], "pay");
+    log.tick(at(60_000));
+    all.extend(lines(&mut log));
+    assert!(log.losses() > 0);
+    assert_eq!(count(&all, "gap"), log.losses());
+    log.stop(at(60_000));
+    all.extend(lines(&mut log));
+    assert_eq!(count(&all, "read") + count(&all, "gap"), 60_000);
+}
+
+#[test]
+fn an_account_cannot_hide_its_read_in_a_flood_of_commits() {
+    let (mut log, mallory, mut all) = (log(), User::new("mallory"), Vec::new());
+    for group in 0..50_000 {
+        mallory.commit(&mut log, &format!("g{group}"), 0);
+        if group == 35_000 {
+            mallory.read(&mut log, "payroll", 0);
+        }
+        all.extend(lines(&mut log));
+    }
+    assert!(count(&all, "commit") <= 30_000 + 400);
+    assert!(all.iter().any(|line| line["name"] == "payroll"));
+}
+
+#[test]
 fn changes_that_are_not_written_use_up_only_their_own_allowance() {
     let (mut log, mallory) = (log(), User::new("mallory"));
     let mut hours = 0..;
     let refusal = hours.find_map(|hour| mallory.delete(&mut log, 1000, hour * HOUR_MS).err());
     assert_eq!(refusal, Some(NotAdmitted::Full));
-    assert_eq!(User::new("alice").delete(&mut log, 1000, 0), Ok(()));
+    assert_eq!(User::new("alice").delete(&mut log, 1000, hours.start * HOUR_MS), Ok(()));
     lines(&mut log);
     assert_eq!(mallory.delete(&mut log, 20_000, hours.start * HOUR_MS), Ok(()));
 }

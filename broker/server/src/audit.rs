@@ -291,11 +291,14 @@ impl Audit {
     /// Records a login with this mechanism.
     pub(crate) fn record_login(&self, connection: &ConnectionContext, mechanism: &'static str) {
         self.record_use(connection, &login(EventType::Login, mechanism, connection), 0);
-        // Otherwise a client could escape its throttle with a new connection.
-        if let Some(active) = self.active.as_ref().filter(|_| self.logs_uses(connection)) {
-            let throttle_ms = active.update(|log, now| log.throttle_ms(&Requester::from(connection).holder(), now));
-            connection.throttle.throttle(throttle_ms.min(MAX_THROTTLE_MS));
-        }
+        connection.throttle.throttle(self.new_connection_throttle_ms(connection));
+    }
+
+    /// How long a new connection has to wait, because its account or address is flooding the log. Otherwise a client could escape
+    /// its throttle by connecting again.
+    pub(crate) fn new_connection_throttle_ms(&self, connection: &ConnectionContext) -> i64 {
+        let Some(active) = self.active.as_ref().filter(|_| self.logs_uses(connection)) else { return 0 };
+        active.update(|log, now| log.throttle_ms(&Requester::from(connection).holder(), now)).min(MAX_THROTTLE_MS)
     }
 
     /// Records a failed login. `user` must be `None` unless the broker knows that user, since a client may have sent its
@@ -352,11 +355,17 @@ impl ActiveLog {
                     let message = "the request has too many changes for the audit log; split it into smaller requests";
                     return Err((ErrorCode::PolicyViolation, message.to_owned()));
                 }
-                Err(NotAdmitted::TooFast(wait_ms)) => {
+                Err(reason @ (NotAdmitted::TooFast(wait_ms) | NotAdmitted::Busy(wait_ms))) => {
                     let wait = Duration::from_millis(wait_ms.unsigned_abs());
                     if Instant::now() + wait >= deadline {
+                        let (cause, advice) = match reason {
+                            NotAdmitted::Busy(_) => {
+                                ("all accounts together have".to_owned(), "send fewer changes, or ")
+                            }
+                            _ => (format!("{holder} has"), ""),
+                        };
                         let message = format!(
-                            "nothing was changed, because {holder} has caused too many lines in the audit log; try again in {} s",
+                            "nothing was changed, because {cause} caused too many lines in the audit log; {advice}try again in {} s",
                             wait.as_secs() + 1
                         );
                         return Err((ErrorCode::RequestTimedOut, message));

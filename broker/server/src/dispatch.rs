@@ -327,16 +327,12 @@ impl Service for Dispatcher {
         };
         let client_id = request.header.client_id.as_deref().unwrap_or_default();
         if connection.set_client_id(client_id) && *connection.listener != *PRIVATE_LISTENER {
-            if connection.sasl.is_none() && !connection.account().is_common() {
-                self.broker.clients.audit.record_login(connection, CERTIFICATE_LOGIN);
-            }
             self.broker.clients.connections.add(connection, self.broker.platform.clock.now_ms());
+            if connection.sasl.is_none() {
+                return self.begin_first_without_sasl(request, connection);
+            }
         }
-        let quotas = &self.broker.client_quotas;
-        let Some(client) = quotas.begin_request(connection, client_id) else { return self.begin(request, connection) };
-        let mut meter = RequestMeter::new(quotas, client);
-        let started = meter.measure(|| self.begin(request, connection));
-        meter.measure_rest(started)
+        self.begin_metered(request, connection)
     }
 
     fn refuse_connection(&self, listener: &str, address: IpAddr) -> Option<Duration> {
@@ -407,6 +403,33 @@ impl Dispatcher {
         }
         let received = Instant::now();
         Ok(ParsedRequest { header, decoder, bytes, received, is_answered_here: false, is_on_request_thread: false })
+    }
+
+    /// Starts the first request of a client that is anonymous or has a certificate. No login precedes this request, so the request
+    /// itself waits if the audit log throttles the client.
+    fn begin_first_without_sasl(&self, request: ParsedRequest, connection: &ConnectionContext) -> StartedRequest {
+        let audit = &self.broker.clients.audit;
+        if !connection.account().is_common() {
+            audit.record_login(connection, CERTIFICATE_LOGIN);
+        }
+        let wait = Duration::from_millis(audit.new_connection_throttle_ms(connection).unsigned_abs());
+        if wait.is_zero() {
+            return self.begin_metered(request, connection);
+        }
+        let (this, connection) = (self.clone(), connection.clone());
+        StartedRequest::Starting(Box::pin(async move {
+            connection.stopping.run_until_cancelled(tokio::time::sleep(wait)).await;
+            this.begin_metered(ParsedRequest { received: Instant::now(), ..request }, &connection)
+        }))
+    }
+
+    /// Starts the request, and measures its time if the client has a quota for that.
+    fn begin_metered(&self, request: ParsedRequest, connection: &ConnectionContext) -> StartedRequest {
+        let (quotas, client_id) = (&self.broker.client_quotas, request.header.client_id.as_deref().unwrap_or_default());
+        let Some(client) = quotas.begin_request(connection, client_id) else { return self.begin(request, connection) };
+        let mut meter = RequestMeter::new(quotas, client);
+        let started = meter.measure(|| self.begin(request, connection));
+        meter.measure_rest(started)
     }
 
     /// Starts the request, on another thread if it is expensive.

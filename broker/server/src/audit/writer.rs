@@ -31,6 +31,11 @@ impl Audit {
         while !active.is_flushed() && Instant::now() < deadline {
             sleep(FLUSH_CHECK_INTERVAL).await;
         }
+        if active.copy.as_ref().is_some_and(|copy| !copy.is_complete()) {
+            tracing::warn!(
+                "stopping before the audit topic has accepted the last lines; only the standard output has them"
+            );
+        }
     }
 
     /// Writes the lines until `stop`, and then the summaries and the line `stop`.

@@ -4,13 +4,19 @@
 
 use std::sync::atomic::Ordering;
 
-use odradek_model::Planted;
+use odradek_model::{PURGE_TOPIC, Planted, RESTORE_TOPIC};
+use odradek_net::StartedRequest;
 use odradek_security::sasl::TokenIdentity;
 use odradek_server::planted::PlantedBug;
-use odradek_wire::messages::{CreatableTopicConfig, DeleteRecordsPartition, DeleteRecordsRequest, DeleteRecordsTopic};
+use odradek_wire::messages::{
+    ApiVersionsRequest, ConfigResourceType, CreatableTopicConfig, DeleteRecordsPartition, DeleteRecordsRequest,
+    DeleteRecordsTopic,
+};
 use serde_json::Value;
 
 use super::*;
+use crate::settings::{SET, alter_one, changes};
+use crate::support::start_from;
 
 async fn cluster() -> Cluster {
     filled(Cluster::audited(&SETTINGS)).await
@@ -99,6 +105,21 @@ async fn padding_hides_no_part_of_a_change() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_restore_and_a_purge_are_logged_with_their_topics() {
+    let cluster = cluster().await;
+    for (setting, value) in [(RESTORE_TOPIC, format!("secret  copy {:032x} at:1", 7)), (PURGE_TOPIC, "old".to_owned())]
+    {
+        alter_one(&cluster, changes(ConfigResourceType::Broker.into(), "", &[(setting, SET, Some(&value))])).await;
+    }
+    let events = events(&cluster).await;
+    for (setting, topic) in [(RESTORE_TOPIC, "secret"), (RESTORE_TOPIC, "copy"), (PURGE_TOPIC, "old")] {
+        let is_about =
+            |event: &&Value| event["setting"] == setting && event["resource"] == "topic" && event["name"] == topic;
+        assert_eq!(events.iter().filter(is_about).count(), 2, "a beginning and a result for {topic}: {events:?}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn each_delivered_record_is_logged() {
     let (cluster, client) = (cluster().await, client("alice"));
     let mut delivering = BTreeSet::new();
@@ -142,6 +163,27 @@ async fn a_group_gets_the_same_responses_as_a_user() {
         }
         assert!(seen[0] == seen[1], "{}: {} and {} denials", key.name(), seen[0].0, seen[1].0);
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_client_without_a_login_cannot_escape_its_throttle_with_a_new_connection() {
+    let (cluster, flooder) = (cluster().await, connection_from("10.0.0.1:1"));
+    let first_request =
+        |address| start_from(&cluster.broker, &ApiVersionsRequest::default(), 0, &connection_from(address));
+    assert!(matches!(first_request("10.0.0.1:2"), StartedRequest::Complete(_)));
+    let partitions = vec![OffsetCommitRequestPartition::default()];
+    let topics = vec![OffsetCommitRequestTopic { name: NAMES[VISIBLE].into(), partitions, ..Default::default() }];
+    let mut request = OffsetCommitRequest { generation_id_or_member_epoch: -1, topics, ..Default::default() };
+    // The throttle reaches its maximum of 20 s after some 11,000 commits, since each counts as two lines.
+    let is_throttled = (0..100_000).any(|number| {
+        request.group_id = format!("{number:x<450}").into();
+        drop(start_from(&cluster.broker, &request, 8, &flooder));
+        flooder.throttle.time_ms() > 19_000
+    });
+    assert!(is_throttled);
+    let waiting = timeout(Duration::from_millis(200), first_request("10.0.0.1:3").outcome()).await;
+    assert!(waiting.is_err(), "the new connection was served at once");
+    assert!(matches!(first_request("10.0.0.2:1"), StartedRequest::Complete(_)));
 }
 
 /// Sends requests of every API at once while the output is blocked. Returns whether the metadata has changed.
