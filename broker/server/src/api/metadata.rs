@@ -22,6 +22,10 @@ use crate::request::{HandlerOutcome, RequestContext};
 use crate::request_threads::FEW_PARTITIONS;
 use crate::topic_creation::auto_create_topic;
 
+/// The authorized operations of a topic need eight decisions by ACLs. For more topics than this, they exceed the 500 names that a
+/// thread which serves sockets may handle at once.
+const FEW_TOPICS_WITH_OPERATIONS: usize = 60;
+
 /// The handler checks each topic: what is missing in the request may be created, or be all topics.
 impl Authorize for MetadataRequest {}
 
@@ -35,7 +39,10 @@ pub(crate) fn handle(
     let creator = context.connection.clone();
     let topics = selected_topics(&request, version);
     let image = broker.image();
-    let is_large = topics.partitions(&image) > FEW_PARTITIONS;
+    let has_many_decisions = request.include_topic_authorized_operations
+        && !access.is_unlimited()
+        && request.topics.as_ref().map_or_else(|| image.topic_count(), Vec::len) > FEW_TOPICS_WITH_OPERATIONS;
+    let is_large = has_many_decisions || topics.partitions(&image) > FEW_PARTITIONS;
     let has_leaders = broker.cluster.remote_leaders(&image, &topics).is_empty();
     let broker = Arc::clone(broker);
     let describe = {
