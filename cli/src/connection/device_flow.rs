@@ -12,7 +12,7 @@ use odradek_client::Tls;
 use odradek_client::oauth::{EndpointError, TokenEndpoint, Tokens};
 use odradek_http::header::ACCEPT;
 use odradek_http::{HttpClient, Request, Uri};
-use odradek_service::is_loopback;
+use odradek_service::secure_url;
 use serde_json::Value;
 use tokio::time::{Instant, sleep};
 
@@ -41,13 +41,6 @@ pub(crate) struct Provider {
     pub(super) scope: String,
     /// The authorities of its certificate. `None` for an issuer on this machine without TLS.
     pub(super) tls: Option<Tls>,
-}
-
-/// A URL whose server is authenticated by TLS, or is on this machine.
-pub(super) fn secure_url(text: &str) -> Option<Uri> {
-    let url: Uri = text.parse().ok()?;
-    let is_local = url.scheme_str() == Some("http") && is_loopback(url.authority()?.as_str());
-    (is_local || url.scheme_str() == Some("https")).then_some(url)
 }
 
 impl Provider {

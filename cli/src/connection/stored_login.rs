@@ -16,11 +16,12 @@ use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use odradek_client::oauth::{RENEWAL_PAUSE, TokenError, TokenFuture, Tokens, renewal_times};
 use odradek_client::{ClientConfig, TokenSource};
 use odradek_http::Uri;
+use odradek_service::secure_url;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 use tokio::time::{Instant, sleep};
 
-use super::device_flow::{Provider, secure_url};
+use super::device_flow::Provider;
 use super::files::{self, Files};
 use super::properties::Properties;
 use super::{jaas, profile, stores};

@@ -37,7 +37,7 @@ pub use guard::Guard;
 pub use limits::{Limit, LimitKey, Peer, Permit, Size};
 pub use login::{Accepted, Accounts, MAX_PASSWORD_BYTES, UNKNOWN_SUBJECT};
 pub use peer_client::{PeerClient, PeerTls};
-pub use public_url::{PublicUrl, is_loopback};
+pub use public_url::{PublicUrl, is_loopback, secure_url};
 pub use refusal::Refusal;
 pub use routes::{Api, Operation, RouteTable};
 pub use server::{Loss, LossHandler, Server, Service, Settings};

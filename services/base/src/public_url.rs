@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The names by which callers reach a service.
+//! The names by which callers reach a service, and the checks for URLs that may do without TLS.
 use std::fmt;
 use std::net::IpAddr;
 use std::str::FromStr;
@@ -38,6 +38,13 @@ pub fn is_loopback(host: &str) -> bool {
     let name = authority.host();
     let address = name.trim_start_matches('[').trim_end_matches(']').parse::<IpAddr>();
     !host.contains('@') && (name.eq_ignore_ascii_case("localhost") || address.is_ok_and(|found| found.is_loopback()))
+}
+
+/// Parses a URL that may receive secrets. `None` unless its server is authenticated by TLS or is on this machine.
+pub fn secure_url(text: &str) -> Option<Uri> {
+    let url: Uri = text.parse().ok()?;
+    let is_local = url.scheme_str() == Some("http") && is_loopback(url.authority()?.as_str());
+    (is_local || url.scheme_str() == Some("https")).then_some(url)
 }
 
 fn default_port(is_https: bool) -> &'static str {
@@ -84,6 +91,16 @@ mod tests {
         assert!(!url.has_host("kafka.example.com:80") && !url.has_host("kafka.example.com.evil.test"));
         for wrong in ["kafka.example.com", "ftp://a", "https://a/console", "https://user@a", "https://a?b", ""] {
             assert!(wrong.parse::<PublicUrl>().is_err(), "{wrong}");
+        }
+    }
+
+    #[test]
+    fn a_secure_url_needs_tls_outside_of_loopback() {
+        for url in ["https://id.test/a", "http://127.0.0.1:1", "http://localhost/a"] {
+            assert!(secure_url(url).is_some(), "{url}");
+        }
+        for url in ["http://id.test", "http://localhost@id.test", "ftp://localhost", "id.test", ""] {
+            assert!(secure_url(url).is_none(), "{url}");
         }
     }
 }

@@ -18,7 +18,7 @@ use bytes::Bytes;
 use odradek_client::oauth::{RenewedToken, TokenEndpoint, remaining_lifetime, unverified_claims};
 use odradek_client::{Sasl, Tls};
 use odradek_http::HttpClient;
-use odradek_service::{Account, Cached, is_loopback};
+use odradek_service::{Account, Cached, secure_url};
 use serde::Deserialize;
 use serde_json::Value;
 use tokio::time::Instant;
@@ -76,17 +76,6 @@ impl OidcOptions {
         }
         Ok(())
     }
-}
-
-/// A URL whose server is authenticated by TLS, or is on this machine.
-fn secure_url(text: &str) -> Option<Uri> {
-    let url: Uri = text.parse().ok()?;
-    let is_secure = match url.scheme_str()? {
-        "https" => true,
-        "http" => is_loopback(url.authority()?.as_str()),
-        _ => false,
-    };
-    is_secure.then_some(url)
 }
 
 #[derive(Clone, Debug)]
