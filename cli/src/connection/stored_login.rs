@@ -89,7 +89,9 @@ impl StoredLogin {
         };
         let mut addresses = cluster.bootstrap.clone();
         addresses.sort();
-        let key = json!([issuer, provider.client_id, provider.scope, addresses, cluster.tls.is_some()]);
+        // The key names everything that receives the tokens, so that another file cannot send them elsewhere.
+        let registry = settings.get("schema.registry.url");
+        let key = json!([issuer, provider.client_id, provider.scope, addresses, cluster.tls.is_some(), registry]);
         let name = URL_SAFE_NO_PAD.encode(digest(&SHA256, key.to_string().as_bytes()));
         let folder = profile::user_folder("XDG_STATE_HOME", ".local/state");
         let folder = folder.context("neither XDG_STATE_HOME nor HOME is set")?.join("odradek/logins");
@@ -156,6 +158,8 @@ impl StoredLogin {
         if SystemTime::now() < stored.renew {
             return Ok(stored.access_token);
         }
+        // If the next refresh token cannot be stored, the present one must not be used up.
+        self.write(&stored).map_err(|error| temporary(&error))?;
         match self.refresh(&stored).await {
             Ok(mut tokens) => {
                 tokens.refresh_token = tokens.refresh_token.or(stored.refresh_token);

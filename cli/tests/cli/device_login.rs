@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 //! `odradek login`, `token` and `logout`, against a real broker and a small provider with the device flow.
+use std::io::{BufRead as _, BufReader};
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::PathBuf;
 use std::process::{Command, Output, Stdio};
@@ -12,7 +13,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use odradek_harness::documented::help_examples;
 use odradek_harness::tokens::parameters;
-use odradek_harness::{BrokerBuilder, Process, ports};
+use odradek_harness::{BrokerBuilder, Process, ports, wait_until};
 use parking_lot::Mutex;
 use serde_json::{Value, json};
 
@@ -22,6 +23,7 @@ use crate::process::BINARY;
 
 /// The commands whose examples run here.
 pub(crate) const COMMANDS: [&str; 3] = ["login", "token", "logout"];
+const UNAVAILABLE: &str = "temporarily_unavailable";
 
 /// Requires PKCE, and accepts each refresh token only once.
 struct Provider {
@@ -34,11 +36,17 @@ struct Provider {
     code_lifetime: u64,
     /// The number of tokens so far. Only the last refresh token is valid.
     issued: u32,
+    /// The number of further requests that get the status 503.
+    outages: u32,
 }
 
 impl Provider {
     fn answer(&mut self, request: &str) -> Result<Value, &'static str> {
         let (issuer, form) = (&self.issuer, parameters(request.rsplit("\r\n").next().unwrap()));
+        if self.outages > 0 {
+            self.outages -= 1;
+            return Err(UNAVAILABLE);
+        }
         if request.starts_with("GET /.well-known/openid-configuration ") {
             let [device, token] = ["device", "token"].map(|path| format!("{issuer}/{path}"));
             return Ok(json!({"issuer": issuer, "device_authorization_endpoint": device, "token_endpoint": token}));
@@ -98,10 +106,12 @@ impl Laptop {
             errors: Vec::new(),
             code_lifetime: 600,
             issued: 0,
+            outages: 0,
         }));
         let served = Arc::clone(&provider);
         let address = serve(move |request, _| match served.lock().answer(request) {
             Ok(body) => response("200 OK", body.to_string().as_bytes()),
+            Err(UNAVAILABLE) => response("503 Service Unavailable", b""),
             Err(code) => response("400 Bad Request", json!({"error": code}).to_string().as_bytes()),
         });
         provider.lock().issuer = format!("http://{address}");
@@ -215,7 +225,11 @@ fn a_login_serves_all_commands_for_its_own_cluster_until_the_logout() {
     }
     assert_eq!(laptop.token_file().unwrap().metadata().unwrap().permissions().mode() & 0o777, 0o600);
 
-    for change in ["bootstrap.servers=127.0.0.1:1", "odradek.login.issuer=http://127.0.0.1:1"] {
+    for change in [
+        "bootstrap.servers=127.0.0.1:1",
+        "odradek.login.issuer=http://127.0.0.1:1",
+        "schema.registry.url=http://127.0.0.1:1",
+    ] {
         laptop.write_profile("other", change);
         assert_has(&laptop.error("token --profile other", 1), "not logged in");
     }
@@ -228,6 +242,15 @@ fn a_login_serves_all_commands_for_its_own_cluster_until_the_logout() {
         assert_has(&laptop.error(&line, 2), "is only for");
     }
 
+    // While the tokens cannot be stored, no command uses the refresh token up.
+    let (obstacle, issued) = (laptop.token_file().unwrap().with_extension("new"), laptop.provider.lock().issued);
+    std::fs::create_dir(&obstacle).unwrap();
+    laptop.age(&["renew", "expires"]);
+    assert_has(&laptop.error(&token, 1), "cannot write");
+    assert_eq!(laptop.provider.lock().issued, issued);
+    std::fs::remove_dir(&obstacle).unwrap();
+    laptop.ok(&token);
+
     // The provider has ended the session.
     laptop.provider.lock().issued += 1;
     laptop.age(&["renew"]);
@@ -237,6 +260,27 @@ fn a_login_serves_all_commands_for_its_own_cluster_until_the_logout() {
 
     assert_eq!([laptop.ok(&logout), laptop.ok(&logout)], ["You are logged out.\n", "You were not logged in.\n"]);
     assert_eq!(laptop.token_file(), None);
+}
+
+#[test]
+fn a_running_command_waits_for_a_provider_that_fails_for_a_moment() {
+    let laptop = Laptop::new();
+    let broker = laptop.start_broker();
+    laptop.ok("login --profile prod");
+    laptop.ok("produce orders --create --value first --profile prod");
+    let mut consumer = laptop.command("consume orders --max-messages 2 --profile prod").spawn().unwrap();
+    let mut lines = BufReader::new(consumer.stdout.take().unwrap()).lines();
+    assert_eq!(lines.next().unwrap().unwrap(), "first");
+
+    // After the restart of the broker, the consumer has to log in again.
+    laptop.provider.lock().outages = 3;
+    laptop.age(&["renew", "expires"]);
+    drop(broker);
+    let _broker = laptop.start_broker();
+    wait_until("the consumer has tried three times", || laptop.provider.lock().outages == 0);
+    laptop.ok("produce orders --value second --profile prod");
+    assert_eq!(lines.next().unwrap().unwrap(), "second");
+    assert!(consumer.wait().unwrap().success());
 }
 
 #[test]

@@ -147,6 +147,7 @@ impl Error {
         match self {
             Self::Unreachable { .. } => true,
             Self::Refused { .. } => self.code().is_some_and(ErrorCode::is_retriable),
+            Self::Security { failure: SecurityFailure::NoToken(error), .. } => !error.is_permanent,
             Self::Security { .. } | Self::Unsupported { .. } | Self::Unreadable { .. } => false,
         }
     }

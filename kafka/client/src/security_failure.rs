@@ -108,7 +108,7 @@ impl SecurityFailure {
                 "check the token's issuer, audience and expiry; the broker's log has the reason"
             }
             Self::InvalidResponse(_) => "check that the address belongs to the intended cluster",
-            Self::NoToken(_) => "check sasl.oauthbearer.token.endpoint.url and the client's id and secret",
+            Self::NoToken(_) => "check the provider, and its URL and the client's credentials in --command-config",
         }
     }
 
