@@ -2,9 +2,11 @@
 //! OAUTHBEARER: Kafka's settings in `--command-config`, against a broker that verifies the tokens of a small provider.
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::time::UNIX_EPOCH;
 
 use odradek_harness::tokens::{KeySource, SigningKey, TokenProvider};
 use odradek_harness::{Process, wait_until};
+use serde_json::json;
 
 use crate::security::{failure, run_with_config, succeed, use_all_commands};
 
@@ -77,4 +79,15 @@ fn tokens_come_from_a_file_or_from_the_provider() {
     let secret = "sasl.oauthbearer.client.credentials.client.secret=hunter3";
     let error = failure(&cluster.settings(&format!("{settings}{secret}")));
     assert!(error.contains("401 Unauthorized (invalid_client)") && !error.contains("hunter"), "{error}");
+}
+
+#[test]
+fn a_token_that_has_just_expired_is_reported_as_refused_and_not_as_an_outage() {
+    let cluster = TokenCluster::start();
+    // The broker still accepts this token for the login, because it allows for 30 s of clock skew.
+    let now = UNIX_EPOCH.elapsed().unwrap().as_secs();
+    let token = cluster.provider.token_with(&json!({"iat": now - 60, "exp": now - 1})).unwrap();
+    let url = format!("sasl.oauthbearer.token.endpoint.url=file://{}", cluster.write("token", &token).display());
+    let error = failure(&cluster.settings(&url));
+    assert!(error.contains("the token is refused") && !error.contains("cannot reach"), "{error}");
 }

@@ -16,8 +16,9 @@ use odradek_wire::client::{ClientError, Connection};
 use odradek_wire::messages::{SaslAuthenticateRequest, SaslAuthenticateResponse, SaslHandshakeRequest};
 use odradek_wire::{ErrorCode, Text};
 use parking_lot::Mutex;
+use serde_json::Value;
 
-use crate::oauth::{TokenError, TokenSource};
+use crate::oauth::{TokenError, TokenSource, remaining_lifetime, unverified_claims};
 use crate::security_failure::SecurityFailure;
 use scram::Scram;
 
@@ -150,6 +151,7 @@ impl Sasl {
 
     /// Gets what the exchange needs. That may take long, so it happens before the broker's timeout starts.
     pub(crate) async fn prepare(&self) -> Result<Exchange<'_>, SecurityFailure> {
+        let mut claims = None;
         let first = match &self.0.proof {
             Proof::Scram(scram) => FirstMessage::Scram(scram),
             Proof::Plain { user, password } => FirstMessage::Only(format!("\0{user}\0{password}")),
@@ -159,10 +161,11 @@ impl Sasl {
                     let reason = "the token is empty, or has spaces or other characters than ASCII".to_owned();
                     return Err(self.no_token(TokenError { reason, is_permanent: true }));
                 }
+                claims = unverified_claims(&token);
                 FirstMessage::Only(format!("n,,\x01auth=Bearer {token}\x01{extensions}\x01"))
             }
         };
-        Ok(Exchange { sasl: self, first })
+        Ok(Exchange { sasl: self, first, claims })
     }
 
     fn no_token(&self, error: TokenError) -> SecurityFailure {
@@ -180,6 +183,8 @@ impl Sasl {
 pub(crate) struct Exchange<'a> {
     sasl: &'a Sasl,
     first: FirstMessage<'a>,
+    /// The claims of the token, if the client logs in with a JWT.
+    claims: Option<Value>,
 }
 
 enum FirstMessage<'a> {
@@ -219,6 +224,12 @@ impl Exchange<'_> {
                 last
             }
         };
+        // Brokers accept a token for 30 s after its expiry, to allow for clock skew. They then report a session of 0 ms,
+        // which also means "unlimited", and close the connection at its next request. That would look like an outage.
+        let has_expired = self.claims.as_ref().and_then(remaining_lifetime) == Some(Duration::ZERO);
+        if has_expired && last.session_lifetime_ms == 0 {
+            return Err(self.sasl.refused().into());
+        }
         if !last.principal.is_empty() {
             let groups = last.groups.iter().map(ToString::to_string).collect();
             *self.sasl.0.identity.lock() = Some(LoginIdentity { principal: last.principal.to_string(), groups });
