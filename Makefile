@@ -268,6 +268,10 @@ check-gitops: setup-test-all ## Argo CD's health script and Flux's kstatus judge
 check-console: setup-console ## The console in Chromium: keyboard, hostile records, accounts, layout, failures, speed; ARGS=name, or --help.
 	tools/checks/console $(ARGS)
 
+.PHONY: check-keycloak
+check-keycloak: setup-keycloak ## People log in at a real Keycloak; their teams' roles decide in the brokers, the console, the registry and the proxy.
+	tools/checks/console keycloak
+
 .PHONY: bench
 bench: setup-bench ## Measures Odradek beside Apache Kafka and draws docs/performance.md; ARGS=--help for more.
 	$(DIST_BUILD) odradek-bench odradek-backup-week odradek-broker-loss
@@ -360,7 +364,7 @@ help:
 help-all: ## Also lists the simulations, long checks, benchmarks, images and releases.
 	@awk -v all=1 -f tools/docs/help.awk Makefile
 
-.PHONY: setup-base setup-minio setup-test-all setup-clients setup-ecosystem setup-registry setup-rest-proxy setup-streams setup-frameworks setup-console setup-bench setup-images setup-release setup-e2e setup-lint
+.PHONY: setup-base setup-minio setup-test-all setup-clients setup-ecosystem setup-registry setup-rest-proxy setup-streams setup-frameworks setup-console setup-keycloak setup-bench setup-images setup-release setup-e2e setup-lint
 setup-base:
 	@tools/setup/install base
 setup-minio:
@@ -381,6 +385,8 @@ setup-frameworks:
 	@tools/setup/install base clients frameworks
 setup-console:
 	@tools/setup/install base clients browser
+setup-keycloak:
+	@tools/setup/install base browser keycloak
 setup-bench:
 	@tools/setup/install base clients minio bench
 setup-images:

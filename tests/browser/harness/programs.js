@@ -39,10 +39,10 @@ export function start(name, program, args) {
 }
 
 /** Runs a program to its end, and returns its output. Throws if it fails. */
-export async function run(program, args) {
+export async function run(program, args, input) {
   const running = promisify(execFile)(program, args, { env, timeout: 2 * PATIENCE_MS, maxBuffer: 1 << 28 });
   children.push(running.child);
-  running.child.stdin.end();
+  running.child.stdin.on("error", () => {}).end(input);
   return (await running).stdout;
 }
 

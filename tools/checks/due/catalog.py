@@ -225,6 +225,8 @@ WITH_CLIENTS = [
             20, build="build_programs odradek", needs=GO),
         "speed": part("make check-console ARGS='special-records speed'", 8, build="build_dist odradek", needs_idle_machine=True),
     }, setup="make setup-console", days=14, evidence=r"^check-console: passed", failure=r"^ *✖ |  MISSED$|^check-console: failed"),
+    Check("check-keycloak", "make check-keycloak", 6, days=14, setup="make setup-keycloak", build="build_programs odradek",
+          evidence=r"^check-console: passed", failure=r"^ *✖ |^check-console: failed"),
 ]
 
 KAFKA_SUITE = target("check-kafka-suite", {
