@@ -2,6 +2,7 @@
 //! A small OpenID provider, and a broker that accepts its tokens.
 
 use crate::broker_builder::BrokerBuilder;
+use crate::certificates::{Ca, Validity};
 use crate::ports;
 use crate::process::Process;
 use crate::test_folder::TestFolder;
@@ -14,12 +15,16 @@ use aws_lc_rs::signature::{Ed25519KeyPair, KeyPair as _, RSA_PKCS1_SHA256, RsaKe
 use base64::Engine as _;
 use base64::engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD};
 use parking_lot::Mutex;
+use rustls::pki_types::pem::PemObject as _;
+use rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use rustls::{ServerConfig, ServerConnection, StreamOwned};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
-use std::io::{BufRead as _, BufReader, Read as _, Write as _};
-use std::net::{TcpListener, TcpStream};
+use std::io::{BufRead as _, BufReader, Read, Write};
+use std::net::{Ipv4Addr, TcpListener, TcpStream};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, UNIX_EPOCH};
 
 /// Lifetime of the access token for an authorization code: short, so that a test sees it refreshed.
@@ -85,7 +90,8 @@ pub enum KeySource {
     Url,
 }
 
-/// An OpenID provider with the user `alice` and the client `app`, whose secret is `hunter2`.
+/// An OpenID provider with the user `alice` and the client `app`, whose secret is `hunter2`. The public client `odradek-cli`
+/// can use the device flow, which the user confirms at once. That token has her `email` and the group `team-a`.
 pub struct TokenProvider {
     /// Also the URL of the HTTP server.
     pub issuer: String,
@@ -93,6 +99,8 @@ pub struct TokenProvider {
     pub authorized: Mutex<Option<BTreeMap<String, String>>>,
     /// The grant types of the requests that got a token.
     pub grants: Mutex<Vec<String>>,
+    /// The number of requests for the published keys.
+    pub key_requests: AtomicU64,
     key: SigningKey,
     folder: TestFolder,
 }
@@ -100,17 +108,24 @@ pub struct TokenProvider {
 impl TokenProvider {
     /// Publishes `key`, and serves until the result is dropped.
     pub fn start(key: SigningKey) -> Result<Arc<Self>> {
-        let socket = TcpListener::bind("127.0.0.1:0")?;
-        let issuer = format!("http://{}", socket.local_addr()?);
+        Self::start_on(Ipv4Addr::LOCALHOST, None, key)
+    }
+
+    /// As [`Self::start`], on another address of this machine, and with HTTPS if there is a CA for its certificate.
+    pub fn start_on(address: Ipv4Addr, ca: Option<&Ca>, key: SigningKey) -> Result<Arc<Self>> {
+        let tls = ca.map(|ca| tls_config(ca, address)).transpose()?;
+        let socket = TcpListener::bind((address, 0))?;
+        let issuer = format!("{}://{}", if tls.is_some() { "https" } else { "http" }, socket.local_addr()?);
         let folder = TestFolder::create()?;
-        let provider = Arc::new(Self { issuer, authorized: Mutex::default(), grants: Mutex::default(), key, folder });
+        let (authorized, grants, key_requests) = Default::default();
+        let provider = Arc::new(Self { issuer, authorized, grants, key_requests, key, folder });
         provider.publish(&[])?;
         let server = Arc::downgrade(&provider);
         std::thread::spawn(move || {
             for stream in socket.incoming().flatten() {
                 let Some(server) = server.upgrade() else { break };
                 // The client reports a failed request.
-                let _ = server.serve(stream);
+                let _ = server.accept(stream, tls.as_ref());
             }
         });
         Ok(provider)
@@ -182,9 +197,16 @@ impl TokenProvider {
         Ok((process, address))
     }
 
-    fn serve(&self, mut stream: TcpStream) -> Result<()> {
+    fn accept(&self, stream: TcpStream, tls: Option<&Arc<ServerConfig>>) -> Result<()> {
         stream.set_read_timeout(Some(TIMEOUT))?;
-        let mut reader = BufReader::new(&stream);
+        match tls {
+            Some(config) => self.serve(StreamOwned::new(ServerConnection::new(Arc::clone(config))?, stream)),
+            None => self.serve(stream),
+        }
+    }
+
+    fn serve(&self, mut stream: impl Read + Write) -> Result<()> {
+        let mut reader = BufReader::new(&mut stream);
         let head: Vec<String> =
             (&mut reader).lines().map_while(Result::ok).take_while(|line| !line.is_empty()).collect();
         let header = |name: &str| head.iter().find_map(|line| line.strip_prefix(name)).unwrap_or_default();
@@ -192,9 +214,24 @@ impl TokenProvider {
         reader.take(header("content-length: ").parse().unwrap_or(0)).read_to_string(&mut body)?;
         let request = head.first().context("no request")?;
         let (status, response) = if request.starts_with("GET /.well-known/openid-configuration ") {
-            let [authorize, token] = ["authorize", "token"].map(|path| format!("{}/{path}", self.issuer));
-            (200, json!({"issuer": self.issuer, "authorization_endpoint": authorize, "token_endpoint": token}))
-        } else if request.starts_with("GET /keys ") {
+            let url = |path| format!("{}/{path}", self.issuer);
+            let document = json!({
+                "issuer": self.issuer, "jwks_uri": url("keys"), "authorization_endpoint": url("authorize"),
+                "device_authorization_endpoint": url("device"), "token_endpoint": url("token"),
+            });
+            (200, document)
+        } else if request.starts_with("POST /device ") {
+            let page = format!("{}/device", self.issuer);
+            let codes = json!({
+                "device_code": "confirmed", "user_code": "WDJB-MJHT", "verification_uri": page, "interval": 1, "expires_in": 600,
+            });
+            (200, codes)
+        } else if body.contains("client_id=odradek-cli") && body.contains("device_code=confirmed") {
+            let person = json!({"email": "alice@example.com", "groups": ["team-a"]});
+            (200, json!({"access_token": self.token_with(&person)?}))
+        } else if request.starts_with("GET /keys ") || request.starts_with("GET /openid/v1/jwks ") {
+            // With the second path, the provider can stand in for the API server of Kubernetes.
+            self.key_requests.fetch_add(1, Ordering::Relaxed);
             (200, serde_json::from_slice(&std::fs::read(self.keys_file())?)?)
         } else if header("authorization: Basic ") != STANDARD.encode("app:hunter2") {
             (401, json!({"error": "invalid_client"}))
@@ -202,7 +239,8 @@ impl TokenProvider {
             self.grant(&parameters(&body)).map_or((400, json!({"error": "invalid_grant"})), |tokens| (200, tokens))
         };
         let response = response.to_string();
-        Ok(write!(stream, "HTTP/1.1 {status} X\r\nContent-Length: {}\r\n\r\n{response}", response.len())?)
+        write!(stream, "HTTP/1.1 {status} X\r\nContent-Length: {}\r\n\r\n{response}", response.len())?;
+        Ok(stream.flush()?)
     }
 
     fn grant(&self, form: &BTreeMap<String, String>) -> Result<Value> {
@@ -224,4 +262,11 @@ impl TokenProvider {
         self.grants.lock().push(form["grant_type"].clone());
         Ok(tokens)
     }
+}
+
+fn tls_config(ca: &Ca, address: Ipv4Addr) -> Result<Arc<ServerConfig>> {
+    let identity = ca.sign("provider", &[&address.to_string()], Validity::Always)?;
+    let certificate = CertificateDer::from_pem_slice(identity.certificate.as_bytes())?;
+    let key = PrivateKeyDer::from_pem_slice(identity.key.as_bytes())?;
+    Ok(Arc::new(ServerConfig::builder().with_no_client_auth().with_single_cert(vec![certificate], key)?))
 }
