@@ -2,6 +2,7 @@
 //! The accounts of the test cluster, and how clients log in.
 
 use crate::connection::{Connection, TlsFiles, connect};
+use crate::token_clients::TokenEndpoints;
 use anyhow::{Context, Result, ensure};
 use aws_lc_rs::{digest, hmac, pbkdf2};
 use base64::Engine as _;
@@ -83,6 +84,14 @@ pub(crate) struct Endpoints {
     pub(crate) http: SocketAddr,
     /// The authority, and the victim's certificate.
     pub(crate) files: TlsFiles,
+    /// Only in the cases that need tokens.
+    pub(crate) tokens: Option<TokenEndpoints>,
+}
+
+impl Endpoints {
+    pub(crate) fn tokens(&self) -> Result<&TokenEndpoints> {
+        self.tokens.as_ref().context("the broker has no listeners for tokens")
+    }
 }
 
 /// Hashes a password (`Hi` in RFC 5802).
@@ -151,6 +160,15 @@ impl Connection {
     pub(crate) fn send_password(&mut self, user: &str, password: &str) -> Result<()> {
         let request = SaslAuthenticateRequest { auth_bytes: plain_token(user, password).into() };
         self.send(&request, SaslAuthenticateRequest::MAX_VERSION)
+    }
+
+    /// Logs in with OAUTHBEARER.
+    pub(crate) fn with_bearer_token(mut self, token: &str) -> Result<Self> {
+        self.choose("OAUTHBEARER")?;
+        let challenge = self.token(format!("n,,\u{1}auth=Bearer {token}\u{1}\u{1}").into_bytes())?;
+        // The broker answers an invalid token with an error in JSON (RFC 7628).
+        ensure!(challenge.is_empty(), "token rejected: {}", String::from_utf8_lossy(&challenge));
+        Ok(self)
     }
 
     fn choose(&mut self, mechanism: &str) -> Result<()> {

@@ -6,6 +6,7 @@
 //! [`Endpoints`] as a line of JSON, attacks, and writes `started` as soon as the attack has its full effect. It ends by
 //! itself after its time, and with its caller.
 
+pub(crate) mod audit_floods;
 mod client_metrics;
 mod consumer_groups;
 mod controller;
@@ -18,6 +19,7 @@ mod remote_reads;
 mod share_groups;
 mod shared_resources;
 mod streams_groups;
+mod tokens;
 mod wrong_passwords;
 
 use crate::accounts::{Account, Endpoints};
@@ -25,6 +27,7 @@ use crate::cluster::ending_with_this_process;
 use crate::requests::encoded_requests;
 use crate::stored_state::StoredState;
 use anyhow::{Context, Result, ensure};
+pub(crate) use audit_floods::AuditFlood;
 pub(crate) use client_metrics::ClientMetricsAttack;
 pub(crate) use consumer_groups::ConsumerGroupAttack;
 pub(crate) use controller::ControllerAttack;
@@ -40,10 +43,12 @@ pub(crate) use shared_resources::SharedResource;
 use std::io::{BufRead, BufReader, Write};
 use std::net::Ipv4Addr;
 use std::process::{Child, ChildStdin, Command, Stdio};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::mpsc::{Receiver, Sender, channel};
 use std::time::{Duration, Instant};
 pub(crate) use streams_groups::StreamsGroupAttack;
+pub(crate) use tokens::TokenAttack;
 
 /// Lowest priority (nice(2)).
 const LOWEST_PRIORITY: i32 = 19;
@@ -51,6 +56,8 @@ const LOWEST_PRIORITY: i32 = 19;
 const EFFECT_TIME: Duration = Duration::from_secs(12);
 /// Timeout for the preparation of requests, which have some hundred megabytes, and for the start of the attack.
 const START_TIMEOUT: Duration = Duration::from_mins(1);
+/// Pause after a failed step, so that refused clients do not use up the ports.
+const FAILURE_PAUSE: Duration = Duration::from_millis(20);
 
 /// What an attacker does.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -87,6 +94,10 @@ pub(crate) enum Attack {
     StoredState(StoredState),
     /// Uses up connections, segments, or the room in metrics and lists.
     SharedResource(SharedResource),
+    /// Misuses the listeners for people and pods.
+    Tokens(TokenAttack),
+    /// Causes as many events for the audit log as it can, possibly while nothing reads the broker's output.
+    AuditFlood { flood: AuditFlood, is_blocked: bool },
     /// Opens more connections than the broker accepts.
     IdleConnections,
     /// Begins TLS handshakes and does not continue them.
@@ -102,6 +113,12 @@ pub(crate) enum Attack {
 }
 
 impl Attack {
+    /// Whether `odradek dev` can be the target. Its limits follow from the memory of the whole machine, and the check cannot
+    /// change its listeners or its output.
+    pub(crate) fn works_with_dev(&self) -> bool {
+        !matches!(self, Self::StoredState(_) | Self::SharedResource(_) | Self::Tokens(_) | Self::AuditFlood { .. })
+    }
+
     /// Whether the broker holds state of the attacker after it has left.
     pub(crate) fn leaves_state(&self) -> bool {
         matches!(
@@ -242,9 +259,40 @@ fn prepare(order: &Order) -> Result<Start> {
         Attack::StoredState(state) => full_limits::build_and_repeat(sources, state),
         Attack::ClientMetrics(attack) => client_metrics::push_repeatedly(sources, attack),
         Attack::SharedResource(resource) => shared_resources::use_up(resource),
+        Attack::Tokens(attack) => tokens::send(sources, attack)?,
+        Attack::AuditFlood { flood, .. } => audit_floods::repeat(flood),
         Attack::WrongPasswords => wrong_passwords::send(sources),
         attack => held_connections::hold(sources, attack),
     })
+}
+
+/// Starts threads that each repeat `step` with a state of their own, and returns their number. Thread `t` passes the numbers `t`,
+/// `t + threads` and so on. A step returns whether the attack has its full effect.
+///
+/// # Errors
+/// The very first step fails, so that the attack would be an empty threat.
+fn repeat_in_threads<S: Default>(
+    threads: usize,
+    has_effect: &Sender<()>,
+    step: impl Fn(usize, &mut S) -> Result<bool> + Send + Sync + 'static,
+) -> Result<usize> {
+    step(0, &mut S::default()).context("the first step of the attack")?;
+    let step = Arc::new(step);
+    for thread in 0..threads {
+        let (mut has_effect, step) = (Some(has_effect.clone()), Arc::clone(&step));
+        std::thread::spawn(move || {
+            let mut state = S::default();
+            for number in (thread..).step_by(threads) {
+                match step(number, &mut state) {
+                    // The caller may have stopped waiting.
+                    Ok(true) => _ = has_effect.take().map(|has_effect| has_effect.send(())),
+                    Ok(false) => {}
+                    Err(_) => std::thread::sleep(FAILURE_PAUSE),
+                }
+            }
+        });
+    }
+    Ok(threads)
 }
 
 #[expect(clippy::print_stdout, reason = "the caller reads it")]

@@ -3,8 +3,8 @@
 
 use crate::accounts::Account;
 use crate::attack::{
-    Attack, ClientMetricsAttack, ConsumerGroupAttack, ControllerAttack, FetchAttack, LargeState, RemoteReadAttack,
-    ShareGroupAttack, SharedResource, StreamsGroupAttack,
+    Attack, AuditFlood, ClientMetricsAttack, ConsumerGroupAttack, ControllerAttack, FetchAttack, LargeState,
+    RemoteReadAttack, ShareGroupAttack, SharedResource, StreamsGroupAttack, TokenAttack,
 };
 use crate::requests::request_names;
 use crate::stored_state::StoredState;
@@ -34,7 +34,7 @@ const WITHOUT_ACCOUNT: [(&str, Attack); 6] = [
 ];
 
 /// The worst attacks of each kind, for `make test`.
-const SHORT: [&str; 10] = [
+const SHORT: [&str; 11] = [
     // The most memory.
     "stalled-requests/outsider",
     "Produce/writer",
@@ -44,6 +44,8 @@ const SHORT: [&str; 10] = [
     "ElectLeaders/outsider",
     "unread-responses/writer",
     "shared-resources/connections",
+    // Many accounts use up the shared rate of the audit log.
+    "audit/changes/open-output",
     "idle-connections/same-address",
     "wrong-passwords/same-address",
     "unfinished-frames/same-address",
@@ -120,6 +122,10 @@ pub(crate) fn all(separately: bool) -> Vec<Case> {
         let attack = Some(Attack::ClientMetrics(attack));
         cases.push(Case::new(format!("client-metrics/{name}"), attack, Operation::WITH_ACCOUNT));
     }
+    for (name, attack) in TokenAttack::ALL {
+        cases.push(Case::new(format!("tokens/{name}"), Some(Attack::Tokens(attack)), Operation::WITH_TOKENS));
+    }
+    cases.extend(audit_floods());
     for (name, attack) in WITHOUT_ACCOUNT {
         // The victims are on 127.0.0.1.
         let others = (2..10).map(|host| Ipv4Addr::new(127, 0, 0, host)).collect();
@@ -129,6 +135,19 @@ pub(crate) fn all(separately: bool) -> Vec<Case> {
         }
     }
     cases
+}
+
+fn audit_floods() -> impl Iterator<Item = Case> {
+    AuditFlood::ALL.into_iter().flat_map(|(name, flood)| {
+        let case = |output, is_blocked, victims| {
+            Case::new(format!("audit/{name}/{output}"), Some(Attack::AuditFlood { flood, is_blocked }), victims)
+        };
+        // A blocked output stops the changes of all accounts.
+        [
+            case("open-output", false, Operation::WITH_CONSUMER_AND_CONTROLLER),
+            case("blocked-output", true, Operation::WITH_CONSUMER),
+        ]
+    })
 }
 
 impl Case {

@@ -3,6 +3,7 @@
 
 use crate::aftermath;
 use crate::attack::{Attack, AttackSummary, Attacker, Order};
+use crate::audit_check::AuditCheck;
 use crate::cases::Case;
 use crate::cluster::Cluster;
 use crate::victim::{Latencies, Measured, Victim};
@@ -55,16 +56,26 @@ pub(crate) fn run(case: &Case, start: fn() -> Result<Cluster>, seconds: u64, lat
     if let Some(Attack::SharedResource(resource)) = case.attack {
         resource.configure(&mut cluster)?;
     }
+    let provider = match case.attack {
+        Some(Attack::Tokens(attack)) => Some(attack.configure(&mut cluster)?),
+        _ => None,
+    };
+    let mut audit = match case.attack {
+        Some(Attack::AuditFlood { flood, is_blocked }) => Some(AuditCheck::prepare(flood, is_blocked, &mut cluster)?),
+        _ => None,
+    };
     let victims = case.victims.iter().map(|operation| Victim::prepare(*operation, &cluster.endpoints, latencies));
     let victims: Vec<Victim> = victims.collect::<Result<_>>()?;
     let duration = Duration::from_secs(seconds);
     let has_ended = AtomicBool::new(false);
-    let (measured, memory) = std::thread::scope(|scope| {
+    let (measured, witnessed, memory) = std::thread::scope(|scope| {
         let memory = scope.spawn(|| watch_memory(&cluster, &has_ended));
         let started = attacker.as_mut().map_or(Ok(()), |attacker| attacker.start(&cluster.endpoints));
+        let witnesses = audit.as_mut().map(|audit| scope.spawn(move || audit.act_after(duration / 2)));
         let measured = started.map(|()| Victim::measure_all(victims, duration));
         has_ended.store(true, Ordering::Relaxed);
-        (measured, memory.join().expect("reading the memory does not panic"))
+        let witnessed = witnesses.map(|thread| thread.join().expect("a witness does not panic"));
+        (measured, witnessed, memory.join().expect("reading the memory does not panic"))
     });
     let mut victims = measured?;
     if latencies == Latencies::Printed {
@@ -90,6 +101,8 @@ pub(crate) fn run(case: &Case, start: fn() -> Result<Cluster>, seconds: u64, lat
     if let Some(Attack::SharedResource(resource)) = case.attack {
         failures.extend(resource.check(&mut cluster).err().map(|error| format!("{error:#}")));
     }
+    let checks = [witnessed, provider.map(|provider| provider.check()), audit.map(|audit| audit.finish(&mut cluster))];
+    failures.extend(checks.into_iter().flatten().filter_map(Result::err).map(|error| format!("{error:#}")));
     failures.extend(cluster.faults());
     if case.attack.as_ref().is_some_and(Attack::leaves_state) {
         failures.extend(aftermath::check(case, &mut cluster, latencies));

@@ -92,7 +92,7 @@ impl Cluster {
         builder.configure(config)?;
         let process = builder.start()?;
         let files = |identity| TlsFiles { authority: signed.authority.clone(), identity: Some(identity) };
-        let endpoints = Endpoints { scram, plain, certificates, http, files: files(signed.victim) };
+        let endpoints = Endpoints { scram, plain, certificates, http, files: files(signed.victim), tokens: None };
         let administrator = Some(files(signed.administrator));
         let mut cluster =
             Self { process, endpoints, memory_limit: MEMORY_LIMIT, folder, builder: Some(builder), administrator };
@@ -158,7 +158,7 @@ impl Cluster {
         self.restart()
     }
 
-    fn wait_until_ready(&mut self) -> Result<()> {
+    pub(crate) fn wait_until_ready(&mut self) -> Result<()> {
         self.process.eventually(TIMEOUT, || {
             ensure!(http::get(self.endpoints.http, "/readyz")?.status == 200, "the broker is not ready");
             Ok(())
@@ -317,7 +317,7 @@ fn segment_sizes(path: &Path, prefix: &str, is_selected: bool) -> Vec<u64> {
     sizes
 }
 
-fn succeeded(codes: impl Iterator<Item = i16>) -> Result<()> {
+pub(crate) fn succeeded(codes: impl Iterator<Item = i16>) -> Result<()> {
     let failed: Vec<_> = codes.filter(|code| *code != 0).map(ErrorCode::from_code).collect();
     ensure!(failed.is_empty(), "errors {failed:?}");
     Ok(())

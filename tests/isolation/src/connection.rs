@@ -110,15 +110,29 @@ impl Connection {
     /// # Errors
     /// As for [`Self::call`].
     pub(crate) fn send<R: Request>(&mut self, request: &R, version: i16) -> Result<()> {
-        let bytes = encode(request, version)?;
+        self.write_bytes(&encode(request, version)?)
+    }
+
+    /// Sends bytes that need not be a frame.
+    pub(crate) fn write_bytes(&mut self, bytes: &[u8]) -> Result<()> {
         match &mut self.stream {
-            Stream::Plain(stream) => stream.write_all(&bytes)?,
+            Stream::Plain(stream) => stream.write_all(bytes)?,
             Stream::Tls(stream) => {
-                stream.write_all(&bytes)?;
+                stream.write_all(bytes)?;
                 stream.flush()?;
             }
         }
         Ok(())
+    }
+
+    /// The text that arrives before the end of the connection, an error or a timeout.
+    pub(crate) fn read_until_closed(&mut self) -> String {
+        let mut bytes = Vec::new();
+        _ = match &mut self.stream {
+            Stream::Plain(stream) => stream.read_to_end(&mut bytes),
+            Stream::Tls(stream) => stream.read_to_end(&mut bytes),
+        };
+        String::from_utf8_lossy(&bytes).into_owned()
     }
 
     /// Makes the broker create the coordinator of a group or a transactional id, and repeats `call` until it succeeds.

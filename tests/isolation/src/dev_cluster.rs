@@ -48,6 +48,7 @@ impl Cluster {
             certificates: listener("certs")?,
             http,
             files,
+            tokens: None,
         };
         Ok(Self { process, endpoints, memory_limit: MEMORY_LIMIT, folder, builder: None, administrator: None })
     }

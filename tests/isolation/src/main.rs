@@ -4,6 +4,7 @@
 mod accounts;
 mod aftermath;
 mod attack;
+mod audit_check;
 mod cases;
 mod check;
 mod cluster;
@@ -14,6 +15,8 @@ mod report;
 mod requests;
 mod stored_state;
 mod tiered_topic;
+mod token_clients;
+mod token_listeners;
 mod victim;
 mod worker;
 
@@ -129,11 +132,7 @@ fn run_child(open_files: Option<u64>, command: &[OsString]) -> Result<()> {
 fn check(arguments: &Arguments) -> Result<()> {
     let mut cases = if arguments.short { cases::short() } else { cases::all(arguments.separately) };
     cases.retain(|case| cases::is_selected(&case.name, &arguments.only));
-    // The limits of `odradek dev` follow from the memory of the whole machine.
-    cases.retain(|case| {
-        !(arguments.dev
-            && matches!(case.attack, Some(attack::Attack::StoredState(_) | attack::Attack::SharedResource(_))))
-    });
+    cases.retain(|case| !arguments.dev || case.attack.as_ref().is_none_or(attack::Attack::works_with_dev));
     ensure!(!cases.is_empty(), "no attack has such a name; --list prints all names");
     if arguments.list {
         for case in &cases {

@@ -70,6 +70,10 @@ pub(crate) enum Operation {
     PlainLogin,
     /// Connects with a client certificate.
     CertificateLogin,
+    /// Logs in with the token of a person.
+    PersonLogin,
+    /// Posts the token of a ServiceAccount to `/token` and logs in with it, as librdkafka does.
+    PodLogin,
     /// Sends the kubelet's liveness probe on a connection of its own.
     Livez,
 }
@@ -108,6 +112,13 @@ impl Operation {
     /// Streams groups use the controller for their internal topics.
     pub(crate) const WITH_GROUP_AND_CONTROLLER: &[Self] =
         &[Self::ApiVersions, Self::Produce, Self::OffsetCommit, Self::CreateTopics];
+    /// The operations of a client that reads, and also makes changes. Its 20 audit lines each second exceed the rate of an account's
+    /// reserve, which therefore lasts 26 s while another tenant floods the log with changes.
+    pub(crate) const WITH_CONSUMER_AND_CONTROLLER: &[Self] =
+        &[Self::ApiVersions, Self::Produce, Self::Fetch, Self::ScramLogin, Self::CreateTopics];
+    /// The operations that an attack on the listeners for tokens could disturb.
+    pub(crate) const WITH_TOKENS: &[Self] =
+        &[Self::ApiVersions, Self::Produce, Self::ScramLogin, Self::PersonLogin, Self::PodLogin];
     /// Those that a client without an account could prevent.
     pub(crate) const WITHOUT_ACCOUNT: &[Self] =
         &[Self::Produce, Self::ScramLogin, Self::PlainLogin, Self::CertificateLogin, Self::Livez];
@@ -125,6 +136,8 @@ impl Operation {
             Self::ScramLogin => "SCRAM login",
             Self::PlainLogin => "PLAIN login",
             Self::CertificateLogin => "TLS login",
+            Self::PersonLogin => "person login",
+            Self::PodLogin => "pod login",
             Self::Livez => "/livez",
         }
     }
@@ -139,6 +152,8 @@ impl Operation {
             | Self::ScramLogin
             | Self::PlainLogin
             | Self::CertificateLogin
+            | Self::PersonLogin
+            | Self::PodLogin
             | Self::RemoteFetch
             | Self::RemoteSearch => Limit { percentile: 99, latency: Duration::from_millis(500) },
             Self::Livez => Limit { percentile: 100, latency: PROBE_TIMEOUT },
@@ -153,6 +168,8 @@ impl Operation {
             | Self::ScramLogin
             | Self::PlainLogin
             | Self::CertificateLogin
+            | Self::PersonLogin
+            | Self::PodLogin
             | Self::RemoteFetch
             | Self::RemoteSearch => LOGIN_INTERVAL,
             Self::Livez => duration / PROBES,
@@ -217,6 +234,17 @@ impl Operation {
                 Box::new(move || {
                     let stream = connect(Ipv4Addr::LOCALHOST, endpoints.certificates, timeout)?;
                     request_versions(&mut Connection::encrypted(stream, &tls)?)
+                })
+            }
+            Self::PersonLogin => {
+                let tokens = endpoints.tokens()?.clone();
+                Box::new(move || request_versions(&mut tokens.log_in_person(&tokens.victim_person, timeout)?))
+            }
+            Self::PodLogin => {
+                let (tokens, tls) = (endpoints.tokens()?.clone(), endpoints.files.load()?);
+                Box::new(move || {
+                    tokens.post_token(&tokens.victim_pod, &tls, timeout)?;
+                    request_versions(&mut tokens.log_in_pod(&tokens.victim_pod, &tls, timeout)?)
                 })
             }
             Self::Livez => Box::new(move || {

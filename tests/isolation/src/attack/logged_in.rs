@@ -2,7 +2,7 @@
 //! Attacks of clients that have logged in. Each connection has a thread, and is opened again if the broker closes it.
 
 use super::{COUNTERS, Counters, Start};
-use crate::accounts::Account;
+use crate::accounts::{Account, Endpoints};
 use crate::connection::Connection;
 use crate::requests::EncodedRequests;
 use anyhow::{Context, Result};
@@ -30,21 +30,47 @@ const STALLED_PART: usize = 95_000_000;
 /// Half of the stalled requests go on this slowly: more than nothing, and 40 minutes for the rest.
 const DRIP: ([u8; 200], Duration) = ([0; 200], Duration::from_millis(100));
 
+/// How an attacker logs in.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Login {
+    Password(Account),
+    /// As a person with the attacker's first token, from the victims' address.
+    Token,
+}
+
+impl From<Account> for Login {
+    fn from(account: Account) -> Self {
+        Self::Password(account)
+    }
+}
+
+impl Login {
+    fn connect(self, source: Ipv4Addr, endpoints: &Endpoints) -> Result<Connection> {
+        match self {
+            Self::Password(account) => Connection::scram(source, endpoints.scram, account, LOGIN_TIMEOUT),
+            Self::Token => {
+                let tokens = endpoints.tokens()?;
+                tokens.log_in_person(&tokens.attackers[0], LOGIN_TIMEOUT)
+            }
+        }
+    }
+}
+
 /// Uses connections again and again, as long as the process lives.
 pub(super) fn connect_repeatedly(
     sources: Vec<Ipv4Addr>,
-    account: Account,
+    login: impl Into<Login>,
     connections: usize,
     use_connection: impl Fn(usize, TcpStream) -> Result<()> + Send + Sync + 'static,
 ) -> Start {
-    let use_connection = Arc::new(use_connection);
+    let (login, use_connection) = (login.into(), Arc::new(use_connection));
     Box::new(move |endpoints, has_effect| {
         for number in 0..connections {
             let (has_effect, use_connection) = (has_effect.clone(), Arc::clone(&use_connection));
-            let (source, address) = (sources[number % sources.len()], endpoints.scram);
+            let (source, endpoints) = (sources[number % sources.len()], endpoints.clone());
             std::thread::spawn(move || {
                 loop {
-                    let connected = Connection::scram(source, address, account, LOGIN_TIMEOUT);
+                    let connected = login.connect(source, &endpoints);
                     if let Ok(Some(stream)) = connected.map(Connection::into_socket) {
                         Counters::add(&COUNTERS.connections, 1);
                         // The caller may have stopped waiting.
@@ -67,8 +93,8 @@ fn without_timeouts(stream: &TcpStream) -> io::Result<()> {
 }
 
 /// Sends each of the requests on a connection of its own, as fast as the broker reads them, and reads the responses.
-pub(super) fn send_requests(sources: Vec<Ipv4Addr>, account: Account, requests: Vec<EncodedRequests>) -> Start {
-    connect_repeatedly(sources, account, CONNECTIONS, move |number, mut stream| {
+pub(super) fn send_requests(sources: Vec<Ipv4Addr>, login: impl Into<Login>, requests: Vec<EncodedRequests>) -> Start {
+    connect_repeatedly(sources, login, CONNECTIONS, move |number, mut stream| {
         without_timeouts(&stream)?;
         let responses = stream.try_clone()?;
         let reader = std::thread::spawn(move || read_responses(responses));
