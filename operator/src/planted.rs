@@ -54,6 +54,10 @@ pub enum PlantedBug {
     RevokedUserRestored,
     /// Brokers that have lost all their volumes are advised to adopt the bucket, which would delete their backup.
     AdoptionAdvisedOverBackup,
+    /// A group keeps its permissions after the deletion of its Team.
+    DeletedTeamNotRevoked,
+    /// A User reports that its ServiceAccount is gone, but keeps its permissions.
+    DeletedServiceAccountNotRevoked,
 }
 
 /// The planted bug that is switched on, if any.

@@ -17,7 +17,7 @@ use odradek_plan::pause::Observation;
 use odradek_plan::team::{self, ValidatedTeam, cluster_key, principal};
 use odradek_plan::user::holder::Holder;
 use odradek_plan::user::plan::observe;
-use odradek_plan::user::status::UserOutcome;
+use odradek_plan::user::status::{UserOutcome, waiting_for_authorization};
 use tracing::info;
 
 use crate::backoff::CONFLICT_RETRY;
@@ -53,26 +53,25 @@ pub(crate) async fn reconcile(
     let live = with_timeout(format!("get Team {name}"), api.get_opt(&name)).await?;
     // The watch reports a change of the group, and a deletion.
     let Some(own) = live.filter(|live| team::claims(live, &principal, &key)) else { return Ok(Action::await_change()) };
-    let outcome = match (state.reachable(&key), team::validate(&own, state)) {
-        (Ok(cluster), _) => {
+    let outcome = match state.reachable(&key) {
+        Ok(cluster) => {
             let listed = user_list::load(&key, context).await?.namespace_of(&principal);
             let teams = known_teams::live(&key, &principal, listed.as_deref(), Some(&own), context).await?;
             let holder = Holder { name: &principal, namespace: &namespace, cluster: &key };
             let managed = manage(&own, holder, &teams, listed.as_deref(), (state, cluster), context);
             Box::pin(managed).await.unwrap_or_else(|outcome| outcome)
         }
-        (Err(_), Err(errors)) => UserOutcome::Invalid(errors),
-        (Err((reason, message)), Ok(_)) => UserOutcome::WaitingForCluster { reason, message },
+        Err((reason, message)) => match team::validate(&own, state) {
+            Ok(_) => UserOutcome::WaitingForCluster { reason, message },
+            Err(errors) => UserOutcome::Invalid(errors),
+        },
     };
     if matches!(outcome, UserOutcome::Retrying { reason: WRITE_CONFLICT, .. }) {
         return Ok(Action::requeue(CONFLICT_RETRY));
     }
     let status = team::status(&own, &outcome, &Context::now());
     resource_writes::update_status(&own, own.status.as_ref(), &status, |of| &of.conditions, context).await?;
-    if matches!(
-        outcome,
-        UserOutcome::Retrying { .. } | UserOutcome::Rejected { .. } | UserOutcome::Paused(_, Observation::Failed)
-    ) {
+    if outcome.needs_retry() {
         return Ok(Action::requeue(context.backoff.next(KIND, &namespace, &name)));
     }
     context.backoff.reset(KIND, &namespace, &name);
@@ -135,5 +134,8 @@ async fn manage(
         }
     }
     let obstacles = team::obstacles(&desired, cluster);
+    if let Some(waiting) = waiting_for_authorization(cluster).filter(|_| obstacles.is_empty()) {
+        return Err(waiting);
+    }
     Ok(UserOutcome::Managed { secret: None, config_map: None, certificate_expires_at: None, obstacles, is_limited })
 }

@@ -16,6 +16,7 @@ use serde_json::json;
 use crate::calls::{CallError, with_timeout};
 use crate::context::Context;
 use crate::live_cluster;
+use crate::planted::PlantedBug;
 
 /// How many Teams of one namespace are read for one decision. A namespace needs one for each group, so any more are rivals or
 /// unreadable. A tenant must not cause a call for each of thousands.
@@ -71,7 +72,7 @@ pub(super) async fn revoke_unless_needed(holder: Holder<'_>, context: &Context) 
     let Some(cluster) = live_cluster::find(holder.cluster, context).await? else { return Ok(false) };
     let state = ClusterState::of(&cluster);
     let teams = live(holder.cluster, holder.name, Some(holder.namespace), None, context).await?;
-    if !team::is_needed(&teams, holder.namespace, &state) {
+    if !team::is_needed(&teams, holder.namespace, &state) && !context.planted.has(PlantedBug::DeletedTeamNotRevoked) {
         revoke(holder, context).await?;
         return Ok(true);
     }

@@ -98,9 +98,7 @@ pub async fn reconcile(user: &User, cluster: &ClusterState, context: &Context) -
     {
         return update_status(&user, &outcome, context).await;
     }
-    if validate::check_name(&user, siblings, cluster).is_ok()
-        && let Err(outcome) = Box::pin(service_account::check_exists(&user, cluster, context)).await
-    {
+    if let Err(outcome) = Box::pin(service_account::check_exists(&user, siblings, cluster, context)).await {
         return update_status(&user, &outcome, context).await;
     }
     let outcome = match validate::validate(&user, siblings, cluster) {
@@ -272,7 +270,9 @@ async fn manage(
     }
     let unchecked =
         plan::no_authorization(desired, cluster.has_authorization).filter(|_| !validate::is_generated(user));
-    let obstacles = [written?, unchecked, validate::exceeded_quota(user, cluster)];
+    // A listener for ServiceAccounts cannot be added before the Cluster has authorization.
+    let written = written?.filter(|_| !is_service_account || unchecked.is_none());
+    let obstacles = [written, unchecked, validate::exceeded_quota(user, cluster)];
     if awaits_trust {
         let message = "this User's certificate is signed by a new clients CA; all brokers trust that CA \
                        five minutes after it was published";
@@ -442,11 +442,7 @@ async fn update_status(user: &User, outcome: &UserOutcome, context: &Context) ->
     let status = status::status(user, outcome, &Context::now());
     let changed =
         resource_writes::update_status(user, user.status.as_ref(), &status, |of| &of.conditions, context).await?;
-    let is_retrying = matches!(
-        outcome,
-        UserOutcome::Retrying { .. } | UserOutcome::Rejected { .. } | UserOutcome::Paused(_, Observation::Failed)
-    );
-    if changed || !is_retrying {
+    if changed || !outcome.needs_retry() {
         context.backoff.reset(KIND, &namespace, &name);
     }
     Ok(Action::requeue(match outcome {

@@ -2,6 +2,8 @@
 //! The parts of a reconciliation that are specific to a User for a ServiceAccount: its ConfigMap, and the check that the
 //! ServiceAccount exists.
 
+use std::sync::Arc;
+
 use k8s_openapi::api::core::v1::{ConfigMap, ServiceAccount};
 use kube::ResourceExt;
 use kube::api::{Api, DeleteParams, Preconditions};
@@ -19,13 +21,22 @@ use super::own_secret::{failed_call, outcome_of};
 use crate::apply::{ApplyOutcome, apply, phase_failure};
 use crate::calls::with_timeout;
 use crate::context::Context;
+use crate::planted::PlantedBug;
 
 /// Ends the access of a User whose ServiceAccount does not exist, since a token outlives its ServiceAccount. The error is the
 /// outcome of the reconciliation.
-pub(super) async fn check_exists(user: &User, state: &ClusterState, context: &Context) -> Result<(), UserOutcome> {
+pub(super) async fn check_exists(
+    user: &User,
+    siblings: &[Arc<User>],
+    state: &ClusterState,
+    context: &Context,
+) -> Result<(), UserOutcome> {
     let key = validate::cluster_key(user);
     let is_active = reference::pause(None, &key, state).is_none() && state.reachable(&key).is_ok();
-    if user.spec.authentication.type_ != AuthenticationType::ServiceAccount || !is_active {
+    if user.spec.authentication.type_ != AuthenticationType::ServiceAccount
+        || !is_active
+        || validate::check_name(user, siblings, state).is_err()
+    {
         return Ok(());
     }
     let (namespace, name) = (user.namespace().unwrap_or_default(), user.name_any());
@@ -35,7 +46,9 @@ pub(super) async fn check_exists(user: &User, state: &ClusterState, context: &Co
     if found.is_some_and(|account| account.metadata.deletion_timestamp.is_none()) {
         return Ok(());
     }
-    if let Some(username) = validate::managed_name(user) {
+    if let Some(username) = validate::managed_name(user)
+        && !context.planted.has(PlantedBug::DeletedServiceAccountNotRevoked)
+    {
         reconcile::revoke(&key, username, &*context.kafka).await?;
     }
     let message = format!(

@@ -63,6 +63,13 @@ pub enum UserOutcome {
     },
 }
 
+impl UserOutcome {
+    /// Whether the reconciliation has failed, and is repeated after a back-off.
+    pub fn needs_retry(&self) -> bool {
+        matches!(self, Self::Retrying { .. } | Self::Rejected { .. } | Self::Paused(_, Observation::Failed))
+    }
+}
+
 impl From<KafkaError> for UserOutcome {
     fn from(error: KafkaError) -> Self {
         let message = error.to_string();
