@@ -115,6 +115,7 @@ use serde::Deserialize;
 pub use listener::{ListenerConfig, SaslConfig, TlsConfig, TokenConfig, TokenKeySource};
 pub use odradek_metadata::BrokerSettings;
 pub use odradek_net::tls::ClientAuth;
+pub use odradek_net::token_keys::KeyLocation;
 pub use odradek_objects::{StoreConfig, StoreUrl};
 pub use odradek_security::principal_mapping::PrincipalMapping;
 pub use odradek_security::sasl::{SaslMechanism, ScramMechanism};

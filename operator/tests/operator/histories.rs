@@ -23,9 +23,11 @@ mod resources;
 mod searches;
 mod snapshot;
 mod specs;
+mod tokens;
 mod world;
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::{Duration, Instant};
 
@@ -42,6 +44,7 @@ use self::features::Feature;
 use self::generator::{History, generate};
 use self::resources::Namespaces;
 use self::searches::{SEARCHES, Search};
+use self::tokens::Issuers;
 use self::world::World;
 use crate::support::start_api_server;
 
@@ -73,11 +76,20 @@ fn parse_seeds(text: &str) -> Vec<u64> {
     text.split(',').flat_map(seeds).collect()
 }
 
-async fn start_kubernetes() -> (ControlPlane, Client) {
+/// What the histories of one batch share.
+struct Kubernetes {
+    _plane: ControlPlane,
+    client: Client,
+    issuers: Arc<Issuers>,
+}
+
+async fn start_kubernetes() -> Kubernetes {
     let mut options = ControlPlaneOptions::default().with_garbage_collection();
     let controllers = ["statefulset", "deployment", "replicaset", "persistentvolumeclaim-protection"];
     options.controllers.extend(controllers.map(|name| format!("{name}-controller")));
-    start_api_server(options).await
+    let (plane, client) = start_api_server(options).await;
+    let issuers = Arc::new(Issuers::start(&plane, &client).await.unwrap());
+    Kubernetes { _plane: plane, client, issuers }
 }
 
 struct Outcome {
@@ -87,12 +99,13 @@ struct Outcome {
     logs: String,
 }
 
-async fn run(client: &Client, history: &History, bug: Option<PlantedBug>) -> Outcome {
+async fn run(kubernetes: &Kubernetes, history: &History, bug: Option<PlantedBug>) -> Outcome {
     /// The start is the busiest part of a history, so this also lowers the concurrency on a busy machine.
     static STARTS: Semaphore = Semaphore::const_new(3);
     static RUNS: AtomicU32 = AtomicU32::new(0);
     let (run, [subnet]) = (RUNS.fetch_add(1, Ordering::Relaxed), ports::free().unwrap());
-    let mut world = World::new(Namespaces { client: client.clone(), run, features: history.features.clone(), subnet });
+    let (client, issuers) = (kubernetes.client.clone(), Arc::clone(&kubernetes.issuers));
+    let mut world = World::new(Namespaces { client, issuers, run, features: history.features.clone(), subnet });
     let result = Box::pin(async {
         let starting = STARTS.acquire().await?;
         world.start(bug).await.context("before the first action")?;
@@ -146,10 +159,10 @@ async fn random_histories_are_clean() {
     let (seeds, steps) = chosen_seeds().map_or(short, |seeds| (seeds, STEPS));
     let (mut failed, mut races, mut followed) = (Vec::new(), 0, BTreeMap::<String, usize>::new());
     for batch in seeds.chunks(BATCH) {
-        let (_plane, client) = start_kubernetes().await;
+        let kubernetes = start_kubernetes().await;
         let runs = stream::iter(batch).map(async |seed| {
             let (history, begun) = (generate(*seed, steps), Instant::now());
-            (*seed, run(&client, &history, None).await, history, begun.elapsed())
+            (*seed, run(&kubernetes, &history, None).await, history, begun.elapsed())
         });
         let mut runs = runs.buffer_unordered(CONCURRENT);
         while let Some((seed, outcome, History { features, actions }, time)) = runs.next().await {
@@ -176,9 +189,12 @@ async fn random_histories_are_clean() {
     println!("{} histories of {steps} steps, {} failed", seeds.len(), failed.len());
     if let Some(seed) = failed.first().filter(|_| std::env::var_os("ODRADEK_SHORTEN").is_some()) {
         println!("shortening seed {seed}");
-        let ((_plane, client), History { features, actions }) = (start_kubernetes().await, generate(*seed, steps));
+        let (kubernetes, History { features, actions }) = (start_kubernetes().await, generate(*seed, steps));
         let fails = async |actions: &[Action]| {
-            run(&client, &History { features: features.clone(), actions: actions.to_vec() }, None).await.result.is_err()
+            run(&kubernetes, &History { features: features.clone(), actions: actions.to_vec() }, None)
+                .await
+                .result
+                .is_err()
         };
         print(&shorten(actions, fails).await);
     }
@@ -192,11 +208,11 @@ async fn each_planted_bug_is_found() {
     let is_chosen = |search: &&Search| chosen.split(',').any(|part| format!("{:?}", search.bug).contains(part));
     let searches: Vec<&Search> = SEARCHES.iter().filter(is_chosen).collect();
     assert!(!searches.is_empty(), "no planted bug matches {chosen}");
-    let (_plane, client) = start_kubernetes().await;
+    let kubernetes = start_kubernetes().await;
     let missed = futures::future::join_all(searches.into_iter().map(async |search| {
         let bug = search.bug;
         for (seed, history) in search.candidates(STEPS) {
-            match run(&client, &history, Some(bug)).await.result.map_err(|error| format!("{error:#}")) {
+            match run(&kubernetes, &history, Some(bug)).await.result.map_err(|error| format!("{error:#}")) {
                 Ok(()) => println!("{bug:?}: seed {seed} does not show it"),
                 Err(error) if error.contains(search.symptom) => {
                     println!("{bug:?}: seed {seed} finds it: {error}");

@@ -103,6 +103,31 @@ pub(super) enum ClusterEdit {
     },
 }
 
+/// The spec of a Team.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub(super) struct TeamSpec {
+    pub(super) group: &'static str,
+    /// The only topic that the Team may read, or the only one with the prefix `a-` that it may not read.
+    pub(super) topic: &'static str,
+    /// A denial makes the Team of a tenant invalid.
+    pub(super) denies: bool,
+}
+
+/// What people do with the Teams and the ServiceAccount of one namespace.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub(super) enum IdentityAction {
+    /// Creates or changes the Team with this name.
+    ApplyTeam(&'static str, TeamSpec),
+    DeleteTeam(&'static str, Cascade),
+    /// Deletes the Team, and applies the same file again at once.
+    RecreateTeam(&'static str),
+    /// Creates or changes the ServiceAccount and its User, which may read this topic.
+    ApplyApp(&'static str),
+    PauseUser,
+    DeleteUser(Cascade),
+    DeleteServiceAccount,
+}
+
 /// What becomes of the Secret with the credentials for the bucket.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(super) enum Credentials {
@@ -222,6 +247,11 @@ pub(super) enum Attack {
     LongestValues,
     /// Runs a Connect whose worker never sends some statuses, and changes its Connectors. The end of the history checks them.
     SlowWorker,
+    /// Creates a Team for the administrators' group, and one whose status names that group. Deletes both if asked to.
+    ClaimAdmins { deletes: bool },
+    /// Names the ServiceAccount of the other namespace in the statuses of two Users, of which only one has a ServiceAccount of
+    /// its own. Deletes both if asked to.
+    ClaimServiceAccount { deletes: bool },
 }
 
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -251,6 +281,7 @@ pub(super) enum Action {
     ForgeBalancingStatus(Namespace, i64),
     ChangeCredentials(Credentials),
     Connect(ConnectAction),
+    Identity(Namespace, IdentityAction),
     /// Asks for another password for the User of a service or of the Connect.
     RotateAccount(Namespace, &'static str),
     /// Deletes the pods of a service or of the Connect.

@@ -23,6 +23,7 @@ pub(super) enum Step {
     /// Adds these cluster ids to `spec.backup.ignore`.
     Ignore(Vec<String>),
     CreateSecret(String),
+    CreateServiceAccount,
     EndPause,
     Delete,
     /// Deletes the Cluster and its claims, and creates it again with this merge patch.
@@ -33,7 +34,7 @@ pub(super) enum Step {
 type Reader = fn(&[&str], &str) -> Step;
 
 /// The phrases that the test understands. `{}` stands for one word, and `{..}` for any text.
-const PHRASES: [(&str, Reader); 30] = [
+const PHRASES: [(&str, Reader); 32] = [
     ("set spec.{} to {}", |parts, _| set(parts[0], json!(parts[1]))),
     ("spec.{}: {..}; use a name such as {}", |parts, _| set(parts[0], json!(parts[2]))),
     ("spec.{}: {..} records in {}; set the field to that URL", |parts, _| set(parts[0], json!(parts[2]))),
@@ -76,6 +77,8 @@ const PHRASES: [(&str, Reader); 30] = [
         Step::Ignore(backups.iter().rev().skip(1).map(|(id, _)| (*id).to_owned()).collect())
     }),
     ("Secret {} does not exist; create it", |parts, _| Step::CreateSecret(parts[0].to_owned())),
+    ("ServiceAccount {} does not exist{..}; create it", |_, _| Step::CreateServiceAccount),
+    ("spec.{}: {..}; remove the rules with type: deny", |parts, _| set(parts[0], Value::Null)),
     ("end the pause", |_, _| Step::EndPause),
     ("delete one of the two", |_, _| Step::Delete),
     ("delete this Cluster {..} create it again, with spec.{}: {}", |parts, _| {

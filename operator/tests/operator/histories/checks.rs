@@ -3,6 +3,7 @@
 
 mod access;
 pub(super) mod connect;
+pub(super) mod identities;
 mod limits;
 pub(super) mod services;
 pub(super) mod states;

@@ -29,6 +29,8 @@ pub(super) enum Feature {
     CaReplacement,
     /// The Cluster gets tiered storage, whose credentials change. It may also be lost, and restored from its bucket.
     Bucket,
+    /// Listeners for people and for pods, with Teams and ServiceAccounts.
+    Identities,
 }
 
 pub(super) type Features = BTreeSet<Feature>;
@@ -42,7 +44,7 @@ pub(super) const FIRST: [&[Feature]; 4] = [
 ];
 
 /// Odd seeds have the hostile tenant. Every tenth odd seed and every tenth even seed has a real worker. Every fifth seed
-/// has a bucket.
+/// has a bucket. Half of the odd seeds and half of the even seeds have identities.
 pub(super) fn choose(seed: u64, random: &mut Random) -> Features {
     let mut features: Features = match FIRST.get(seed as usize) {
         Some(features) => features.iter().copied().collect(),
@@ -59,6 +61,7 @@ pub(super) fn choose(seed: u64, random: &mut Random) -> Features {
         features.remove(&Feature::Registry);
     }
     features.extend((seed % 5 == 1).then_some(Feature::Bucket));
+    features.extend((seed % 4 < 2).then_some(Feature::Identities));
     features.extend((seed % 2 == 1).then_some(Feature::Hostile));
     features
 }

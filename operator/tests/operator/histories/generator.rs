@@ -5,11 +5,14 @@ use odradek_harness::Random;
 
 use super::actions::{
     Action, Attack, BucketRestore, Cascade, ClaimSource, ClusterEdit, ConnectAction, Credentials, Edit, FieldGroup,
-    ListenerEdit, Login, Loss, RestoreMistake, RestoreRequest, SavedSecrets, Sequel, Spec, WaitEnd, initial,
+    IdentityAction, ListenerEdit, Login, Loss, RestoreMistake, RestoreRequest, SavedSecrets, Sequel, Spec, TeamSpec,
+    WaitEnd, initial,
 };
 use super::extremes;
 use super::features::{self, Feature, Features};
-use super::resources::{Kind, MANUAL, NAMES, Namespace, POD, PROXY, REGISTRY, ROOT, Slot, WORKERS};
+use super::resources::{
+    Kind, MANUAL, MEMBER_NAMES, NAMES, Namespace, POD, PROXY, REGISTRY, ROOT, Slot, TEAM_GROUPS, WORKERS,
+};
 
 /// How often the actions of a feature are chosen, compared with [`COMMON_WEIGHT`]. Expensive actions are rare.
 const WEIGHTS: [(Feature, usize); 12] = [
@@ -88,6 +91,9 @@ pub(super) fn generate(seed: u64, steps: usize) -> History {
     if seed.is_multiple_of(3) {
         // The first seeds do not wait for the clock.
         generator.insert_deferred_change([WaitEnd::Request, WaitEnd::Removal, WaitEnd::Clock][(seed / 3 % 3) as usize]);
+    }
+    if generator.has(Feature::Identities) {
+        generator.insert_identity_actions(steps);
     }
     if generator.has(Feature::Hostile) {
         // First, since it needs healthy brokers. Its resources stay for the whole history.
@@ -265,7 +271,7 @@ impl Generator {
                 steps: self.pick(&[1, 2, 3, 3]),
             },
             Feature::Bucket => self.bucket_action(),
-            Feature::Hostile | Feature::Groups => unreachable!("{feature:?} has no weight"),
+            Feature::Hostile | Feature::Groups | Feature::Identities => unreachable!("{feature:?} has no weight"),
         }
     }
 
@@ -331,6 +337,38 @@ impl Generator {
         let unchanged = BucketRestore { loss: Loss::Namespace, request: RestoreRequest::Automatic, ..other };
         let second = self.pick(&[None, None, None, Some(unchanged), Some(unchanged), Some(other)]);
         std::iter::once(first).chain(second).map(Action::RestoreFromBucket).collect()
+    }
+
+    /// Inserts this many actions on Teams and ServiceAccounts. They may come anywhere, so they also meet kills of the operator and
+    /// writes that are held back. They add no checks, which take most of a history's time.
+    fn insert_identity_actions(&mut self, count: usize) {
+        let mut inserted = Vec::new();
+        if self.has(Feature::Hostile) {
+            let deletes = self.one_in(2);
+            inserted
+                .extend([Attack::ClaimAdmins { deletes }, Attack::ClaimServiceAccount { deletes }].map(Action::Attack));
+        }
+        for _ in 0..count {
+            let (name, topic) = (self.pick(&["t-0", "t-0", "t-1"]), self.pick(&MEMBER_NAMES[0]));
+            let action = match self.below(20) {
+                0..7 => IdentityAction::ApplyTeam(
+                    name,
+                    TeamSpec { group: self.pick(&TEAM_GROUPS), topic, denies: self.one_in(4) },
+                ),
+                7..11 => IdentityAction::DeleteTeam(name, self.cascade()),
+                11 => IdentityAction::RecreateTeam(name),
+                12..16 => IdentityAction::ApplyApp(topic),
+                16 => IdentityAction::PauseUser,
+                17 => IdentityAction::DeleteUser(self.cascade()),
+                _ => IdentityAction::DeleteServiceAccount,
+            };
+            inserted
+                .push(Action::Identity(self.pick(&[Namespace::Home, Namespace::Tenant, Namespace::Tenant]), action));
+        }
+        for action in inserted {
+            let position = self.below(self.actions.len() + 1);
+            self.actions.insert(position, action);
+        }
     }
 
     /// Lets a person follow some advice after every third check on average.

@@ -1,7 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Logs in to brokers and HTTP services with the files of a User's Secret.
+//! Logs in to brokers and HTTP services with the files of a User's Secret, or with a token.
 
 use std::net::{Ipv4Addr, SocketAddr};
+use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Result;
@@ -24,6 +25,7 @@ pub(super) struct Credential {
     pub(super) password: String,
     pub(super) certificate: String,
     pub(super) key: String,
+    pub(super) token: String,
     pub(super) ca: String,
     pub(super) bootstrap: String,
 }
@@ -36,7 +38,7 @@ impl Credential {
     pub(super) fn of_files(read: impl Fn(&str) -> String) -> Self {
         let [username, password, certificate, key, ca, bootstrap] =
             ["username", "password", "user.crt", "user.key", "ca.crt", "bootstrap-servers"].map(read);
-        Self { username, password, certificate, key, ca, bootstrap }
+        Self { username, password, certificate, key, token: String::new(), ca, bootstrap }
     }
 
     /// The name of its User.
@@ -51,6 +53,9 @@ impl Credential {
             let chain = CertificateDer::pem_slice_iter(self.certificate.as_bytes()).collect::<Result<_, _>>()?;
             let key = PrivateKeyDer::from_pem_slice(self.key.as_bytes())?;
             config.tls = Some(Tls::from_pem(self.ca.as_bytes())?.without_name_check().with_identity(chain, key)?);
+        } else if !self.token.is_empty() {
+            config.tls = Some(Tls::from_pem(self.ca.as_bytes())?.without_name_check());
+            config.sasl = Some(Sasl::token(Arc::new(self.token.clone())));
         } else if !self.password.is_empty() {
             config.sasl = Some(Sasl::scram(ScramMechanism::Sha512, self.username.clone(), self.password.clone()));
         }

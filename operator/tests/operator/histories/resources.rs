@@ -2,6 +2,7 @@
 //! The objects of one history, as JSON: actions and checks share no types with the operator.
 
 use std::net::Ipv4Addr;
+use std::sync::Arc;
 
 use anyhow::Result;
 use k8s_openapi::ByteString;
@@ -14,6 +15,7 @@ use serde::Deserialize as _;
 use serde_json::{Value, json};
 
 use super::features::{Feature, Features};
+use super::tokens::Issuers;
 
 /// Number of names with each prefix. They are few, so that resources compete for them.
 pub(super) const NAMES: usize = 3;
@@ -51,6 +53,12 @@ pub(super) const MISTYPED_URL: &str = "s3://recrods/home";
 pub(super) const BUCKET_SECRET: &str = "bucket";
 pub(super) const BUCKET_KEY: &str = "AWS_SECRET_ACCESS_KEY";
 pub(super) const VALID_KEY: &str = "valid-bucket-key";
+/// The groups of people that well-behaved Teams compete for. The Cluster admits both for the tenant.
+pub(super) const TEAM_GROUPS: [&str; 2] = ["payments", "shipping"];
+/// The group of the administrators, and the name of their Team, which never changes. They may read [`MANUAL`].
+pub(super) const ADMINS: &str = "admins";
+/// The name of a ServiceAccount and of its User, in the first two namespaces.
+pub(super) const APP: &str = "app";
 /// The label of the hostile tenant's resources, which lists leave out.
 pub(super) const HOSTILE: &str = "hostile";
 
@@ -60,6 +68,7 @@ pub(super) enum Kind {
     Topic,
     Group,
     User,
+    Team,
     Connect,
     Connector,
     StatefulSet,
@@ -69,6 +78,7 @@ pub(super) enum Kind {
     Pod,
     Secret,
     Service,
+    ServiceAccount,
 }
 
 impl Kind {
@@ -159,6 +169,7 @@ impl std::fmt::Debug for Slot {
 #[derive(Clone)]
 pub(super) struct Namespaces {
     pub(super) client: Client,
+    pub(super) issuers: Arc<Issuers>,
     pub(super) run: u32,
     pub(super) features: Features,
     /// A reserved port number, which makes the addresses unique on this machine.
@@ -193,7 +204,7 @@ impl Namespaces {
 
     pub(super) fn of(&self, kind: Kind, namespace: Namespace) -> Objects {
         let (group, version) = match kind {
-            Kind::Cluster | Kind::Topic | Kind::Group | Kind::User | Kind::Connect | Kind::Connector => {
+            Kind::Cluster | Kind::Topic | Kind::Group | Kind::User | Kind::Team | Kind::Connect | Kind::Connector => {
                 ("odradek.dev", "v1alpha1")
             }
             Kind::StatefulSet => ("apps", "v1"),

@@ -3,7 +3,9 @@
 
 use odradek_operator::planted::PlantedBug;
 
-use super::actions::{Action, Attack, ClusterEdit, ConnectAction, Edit, ListenerEdit, Loss, SavedSecrets, Sequel};
+use super::actions::{
+    Action, Attack, ClusterEdit, ConnectAction, Edit, IdentityAction, ListenerEdit, Loss, SavedSecrets, Sequel,
+};
 use super::extremes;
 use super::features::Feature;
 use super::generator::{History, generate};
@@ -51,7 +53,7 @@ fn loses_volume(actions: &[Action]) -> bool {
     matches!(actions, [.., Action::RestoreFromBucket(restore)] if restore.loss == Loss::Volume)
 }
 
-pub(super) const SEARCHES: [Search; 22] = [
+pub(super) const SEARCHES: [Search; 24] = [
     // After its next start, the operator no longer sees the tenant's resources.
     search(PlantedBug::ObjectsParsedTogether, "Outdated", |actions| {
         let [earlier @ .., Action::Create(slot, _) | Action::Edit(slot, Edit::Change(_) | Edit::Pause)] = actions
@@ -103,6 +105,12 @@ pub(super) const SEARCHES: [Search; 22] = [
     search(PlantedBug::DeletedDuringPause, "although nobody asked", |actions| {
         let [earlier @ .., Action::Delete(slot, _)] = actions else { return false };
         slot.kind == Kind::Topic && earlier.contains(&Action::Edit(*slot, Edit::Pause))
+    }),
+    search(PlantedBug::DeletedTeamNotRevoked, "with no Team", |actions| {
+        matches!(actions, [.., Action::Identity(Namespace::Tenant, IdentityAction::DeleteTeam("t-0", _))])
+    }),
+    search(PlantedBug::DeletedServiceAccountNotRevoked, "it logs in without its ServiceAccount", |actions| {
+        matches!(actions, [.., Action::Identity(_, IdentityAction::DeleteServiceAccount)])
     }),
     search(PlantedBug::SecretsNotWatched, "Secret", |actions| matches!(actions, [.., Action::DeleteSecret(_)])),
     search(PlantedBug::ClientsCaDroppedAtOnce, "has locked out", |actions| {

@@ -4,12 +4,16 @@
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use serde_json::{Value, json};
 
-use super::actions::{ClusterEdit, Edit, FieldGroup, ListenerEdit, Login, Spec};
+use super::actions::{ClusterEdit, Edit, FieldGroup, ListenerEdit, Login, Spec, TeamSpec};
 use super::features::Feature;
 use super::resources::{
     BUCKET_SECRET, BUCKET_URL, CHOSEN, CLUSTER, CONNECT, GROUP_SETTING, Kind, LINES, Namespace, Namespaces, ROOT, Slot,
-    TOPIC_SETTING, items,
+    TEAM_GROUPS, TOPIC_SETTING, items,
 };
+
+/// The names and ports of the listeners that accept tokens.
+pub(super) const PEOPLE: (&str, u16) = ("people", 9095);
+pub(super) const PODS: (&str, u16) = ("pods", 9096);
 
 pub(super) fn cluster(namespaces: &Namespaces, place: Namespace) -> Value {
     let has = |feature| place == Namespace::Home && namespaces.has(feature);
@@ -18,13 +22,19 @@ pub(super) fn cluster(namespaces: &Namespaces, place: Namespace) -> Value {
     } else {
         json!({"type": "persistent-claim", "volumes": [{"id": 0, "size": "1Gi"}]})
     };
+    let mut all_listeners = listeners(ListenerEdit::Port(9093), &Value::Null);
+    if has(Feature::Identities) {
+        let issuer = &namespaces.issuers.people.issuer;
+        let oauth = json!({"issuer": issuer, "jwksUri": format!("{issuer}/keys"), "audience": ["kafka"], "groupsClaim": "groups"});
+        all_listeners.extend([token_listener(PEOPLE, &json!({"type": "oauth", "oauth": oauth})), pods_listener()]);
+    }
     let service = |feature| has(feature).then(|| json!({"replicas": 1, "tls": false}));
     json!({"spec": {
         "replicas": 1, "deletionPolicy": "Delete", "storage": storage,
         "config": {
             "group.initial.rebalance.delay.ms": 0, "offsets.topic.num.partitions": 1, "transaction.state.log.num.partitions": 1,
         },
-        "listeners": listeners(ListenerEdit::Port(9093), &Value::Null),
+        "listeners": all_listeners,
         "authorization": authorization(place), "access": access(namespaces),
         "schemaRegistry": service(Feature::Registry), "restProxy": service(Feature::Proxy),
     }})
@@ -41,7 +51,12 @@ pub(super) fn cluster_patch(access: &Value, place: Namespace, present: &Value, e
         ClusterEdit::RefusedVolume => {
             json!({"template": {"pod": {"volumes": [{"name": "logs", "hostPath": {"path": "/"}}]}}})
         }
-        ClusterEdit::Authorization(is_on) => json!({"authorization": is_on.then(|| authorization(place))}),
+        ClusterEdit::Authorization(is_on) => {
+            // The listener for pods needs authorization. The next repair adds it again.
+            let kept: Vec<_> =
+                items(&present["spec"]["listeners"]).filter(|one| is_on || one["name"] != PODS.0).collect();
+            json!({"authorization": is_on.then(|| authorization(place)), "listeners": kept})
+        }
         ClusterEdit::Listener(edit) => json!({"listeners": listeners(edit, present)}),
         ClusterEdit::Rebalance { on_load, on_full_volume } => {
             json!({"rebalance": {"onLoad": on_load, "onFullVolume": on_full_volume}})
@@ -131,7 +146,19 @@ fn listeners(edit: ListenerEdit, present: &Value) -> Vec<Value> {
         ListenerEdit::NoLogin => Some(listener("scram", port(present), None)),
         ListenerEdit::Remove => None,
     });
+    if let Some(people) = items(&present["spec"]["listeners"]).find(|listener| listener["name"] == PEOPLE.0) {
+        all.push(people.clone());
+        all.extend(present["spec"]["authorization"].is_object().then(pods_listener));
+    }
     all
+}
+
+fn token_listener((name, port): (&str, u16), authentication: &Value) -> Value {
+    json!({"name": name, "port": port, "type": "internal", "tls": true, "authentication": authentication})
+}
+
+fn pods_listener() -> Value {
+    token_listener(PODS, &json!({"type": "service-account"}))
 }
 
 fn authorization(place: Namespace) -> Value {
@@ -147,8 +174,10 @@ pub(super) fn access(namespaces: &Namespaces) -> Value {
         json!({"namespaces": {"from": "Names", "names": names}, "prefixes": prefixes, "limits": limits})
     };
     let limited = |tenant: Namespace, limits| rule(&[tenant], tenant.prefix(), limits);
+    let mut shared = rule(&[Namespace::Home, Namespace::Tenant], "a-", json!({"topics": 30, "users": 30}));
+    shared["teams"] = json!(TEAM_GROUPS);
     json!([
-        rule(&[Namespace::Home, Namespace::Tenant], "a-", json!({"topics": 30, "users": 30})),
+        shared,
         rule(&[Namespace::Tenant], "e-", Value::Null),
         rule(&[Namespace::Tenant], "h-", json!({"partitions": 10, "groups": 5, "users": 10})),
         limited(Namespace::Shop, json!({"topics": 2, "groups": 1, "users": 2})),
@@ -206,6 +235,33 @@ pub(super) fn member_patch(namespaces: &Namespaces, slot: Slot, edit: Edit, coun
     json!({"spec": spec})
 }
 
+/// A Team of the first Cluster, or a merge patch for it.
+pub(super) fn team(namespaces: &Namespaces, spec: TeamSpec) -> Value {
+    let authorization = if spec.denies {
+        let denial = json!({"type": "deny", "resource": {"type": "topic", "name": spec.topic}, "operations": ["All"]});
+        json!({"type": "simple", "roles": [{"role": "Reader", "prefix": "a-"}], "acls": [denial]})
+    } else {
+        reader_of(spec.topic)
+    };
+    json!({"spec": {"clusterRef": first_cluster(namespaces), "group": spec.group, "authorization": authorization}})
+}
+
+/// The User of a ServiceAccount, or a merge patch for it.
+pub(super) fn app(namespaces: &Namespaces, topic: &str) -> Value {
+    json!({"spec": {
+        "clusterRef": first_cluster(namespaces), "paused": null,
+        "authentication": {"type": "service-account"}, "authorization": reader_of(topic),
+    }})
+}
+
+pub(super) fn first_cluster(namespaces: &Namespaces) -> Value {
+    json!({"name": CLUSTER, "namespace": namespaces.name(Namespace::Home)})
+}
+
+fn reader_of(topic: &str) -> Value {
+    json!({"type": "simple", "roles": [{"role": "Reader", "name": topic}], "acls": null})
+}
+
 pub(super) fn rotation(counter: u64) -> Value {
     json!({"metadata": {"annotations": {"odradek.dev/rotate": counter.to_string()}}})
 }
@@ -216,7 +272,7 @@ pub(super) fn may_read(topic: &str) -> Value {
 
 pub(super) fn connect(namespaces: &Namespaces) -> Value {
     json!({"spec": {
-        "clusterRef": {"name": CLUSTER, "namespace": namespaces.name(Namespace::Home)},
+        "clusterRef": first_cluster(namespaces),
         "replicas": i32::from(namespaces.has(Feature::Worker)),
         "groupId": CONNECT,
         "acls": [may_read(LINES)],

@@ -7,6 +7,7 @@ mod bucket;
 mod bucket_restore;
 mod connect;
 mod earlier_states;
+mod identities;
 mod longest_values;
 mod maintenance;
 mod slow_worker;
@@ -25,6 +26,7 @@ use tokio::time::Instant;
 use self::slow_worker::SlowWorker;
 use super::actions::{self, Action, Cascade, ClusterEdit, ConnectAction, Edit, Spec};
 use super::checks::connect::Deliveries;
+use super::checks::identities::Identities;
 use super::checks::{Expectations, services};
 use super::features::Feature;
 use super::kubelet::Kubelet;
@@ -52,6 +54,7 @@ pub(super) struct World {
     /// By the namespace of the Cluster.
     expected: BTreeMap<Namespace, Expectations>,
     deliveries: Deliveries,
+    identities: Identities,
     leaks: Leaks,
     slow_worker: Option<SlowWorker>,
     /// The fields of the first Cluster's spec that a person would correct it to, as far as they change during a history.
@@ -81,6 +84,7 @@ impl World {
             tasks: JoinSet::new(),
             expected: BTreeMap::new(),
             deliveries: Deliveries::default(),
+            identities: Identities::default(),
             leaks: Leaks::watch(),
             slow_worker: None,
             counter: 0,
@@ -115,6 +119,9 @@ impl World {
         self.tasks.spawn(operator::run(namespaces.clone(), Arc::clone(&self.connection), bug));
         for (slot, spec) in actions::initial(&namespaces.features) {
             self.create(slot, spec).await?;
+        }
+        if namespaces.has(Feature::Identities) {
+            Box::pin(self.create_identities()).await?;
         }
         if namespaces.has(Feature::Worker) {
             // On a busy machine, the start of a JVM needs a timeout of its own.
@@ -208,6 +215,9 @@ impl World {
         if self.namespaces.has(Feature::Connect) {
             self.deliveries.check(&snapshots[0], &self.kubelets[&Namespace::Tenant]).await?;
         }
+        if self.namespaces.has(Feature::Identities) {
+            Box::pin(self.identities.check(&snapshots[0])).await?;
+        }
         services::check(&snapshots[0], &self.expected[&Namespace::Home].clients, &self.kubelets[&Namespace::Home]).await
     }
 
@@ -257,6 +267,7 @@ impl World {
             }
             Action::ChangeCredentials(credentials) => Box::pin(self.change_credentials(credentials)).await?,
             Action::Connect(action) => Box::pin(self.change_connect(action)).await?,
+            Action::Identity(place, action) => Box::pin(self.change_identity(place, action)).await?,
             Action::RotateAccount(namespace, user) => {
                 self.namespaces.of(Kind::User, namespace).patch(user, specs::rotation(self.counter)).await?;
             }

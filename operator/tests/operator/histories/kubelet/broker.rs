@@ -17,6 +17,7 @@ use super::bucket::Bucket;
 use super::volumes::Sandbox;
 use crate::histories::inventory;
 use crate::histories::resources::{CLAIM, CLUSTER, Kind, Namespace, Namespaces, items, text, uid};
+use crate::histories::specs::{PEOPLE, PODS};
 
 /// Annotation of a restored claim with the directory of its original.
 pub(in crate::histories) const DIRECTORY: &str = "example.com/directory";
@@ -42,6 +43,8 @@ pub(in crate::histories) struct BrokerInfo {
     pub(in crate::histories) checks_acls: bool,
     /// The address of the listener with passwords, if there is one.
     pub(in crate::histories) for_passwords: Option<String>,
+    pub(in crate::histories) for_people: Option<String>,
+    pub(in crate::histories) for_pods: Option<String>,
     pub(in crate::histories) for_certificates: String,
     pub(in crate::histories) has_bucket: bool,
 }
@@ -63,11 +66,17 @@ impl Broker {
             listener.advertised = None;
         }
         let buckets = Bucket::redirect(&mut config, sandbox)?;
-        let with_passwords = config.listeners.iter().find(|listener| listener.sasl.is_some());
+        namespaces.issuers.redirect(&mut config);
+        let address_of = |name: &str| {
+            let listener = config.listeners.iter().find(|listener| listener.name.to_lowercase().starts_with(name))?;
+            listener.sasl.is_some().then(|| listener.bind[0].to_string())
+        };
         let info = BrokerInfo {
             pod: sandbox.pod.clone(),
             checks_acls: config.settings.authorizer().is_some(),
-            for_passwords: with_passwords.map(|listener| listener.bind[0].to_string()),
+            for_passwords: address_of("scram"),
+            for_people: address_of(PEOPLE.0),
+            for_pods: address_of(PODS.0),
             for_certificates: format!("{}:9094", sandbox.address),
             has_bucket: config.tiered_storage.is_some(),
         };

@@ -40,7 +40,7 @@ impl World {
         }
         self.settle().await?;
         let mut by_reason = BTreeMap::<String, Vec<(Advised, Step)>>::new();
-        for kind in [Kind::Cluster, Kind::Topic, Kind::Group, Kind::User, Kind::Connect, Kind::Connector] {
+        for kind in [Kind::Cluster, Kind::Topic, Kind::Group, Kind::User, Kind::Team, Kind::Connect, Kind::Connector] {
             for place in self.namespaces.all() {
                 for resource in self.namespaces.of(kind, place).list().await? {
                     // No limit is high enough for the hostile tenant.
@@ -192,12 +192,16 @@ impl World {
                 self.patch_advised(advised, json!({"spec": {"backup": {"ignore": all}}})).await?;
             }
             Step::CreateSecret(secret) => self.write_credentials(*place, secret, Credentials::Valid).await?,
+            Step::CreateServiceAccount => self.create_service_account(*place).await?,
             Step::EndPause => {
                 self.patch_advised(advised, json!({"spec": {"paused": null}})).await?;
                 self.patch_cluster(cluster, json!({"spec": {"paused": null}})).await?;
                 if *kind == Kind::Connector {
                     Box::pin(self.change_connect(ConnectAction::Pause(false))).await?;
                 }
+            }
+            Step::Delete if *kind == Kind::Team => {
+                self.namespaces.of(*kind, *place).delete(name(resource), &DeleteParams::background()).await?;
             }
             Step::Delete => {
                 let is_own = |slot: &Slot| (slot.kind, slot.namespace, slot.name()) == (*kind, *place, name(resource));

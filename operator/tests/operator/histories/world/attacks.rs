@@ -78,6 +78,8 @@ impl World {
             }
             Attack::LongestValues => Box::pin(self.write_longest_values()).await?,
             Attack::SlowWorker => Box::pin(self.start_slow_worker()).await?,
+            Attack::ClaimAdmins { deletes } => Box::pin(self.claim_admins(&name, deletes)).await?,
+            Attack::ClaimServiceAccount { deletes } => Box::pin(self.claim_service_account(&name, deletes)).await?,
             Attack::HideAcl => self.hide_acl(&format!("e-{name}"), user(cluster)).await?,
             Attack::ResistExclusion { is_too_large } => {
                 // This prefix has no limits, which earlier attacks could have used up.
