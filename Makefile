@@ -78,7 +78,7 @@ E2E_REGISTRY = $(filter --include-ignored --ignored,$(ARGS))$(findstring registr
 E2E_CONNECT = $(filter --include-ignored --ignored,$(ARGS))$(findstring connect,$(ARGS))$(E2E_DISASTER)
 # MinIO needs micromamba, so a run of other scenarios does without it.
 E2E_MINIO = $(if $(filter-out -%,$(ARGS)),$(if $(findstring bucket,$(ARGS))$(E2E_DISASTER),setup-minio),setup-minio)
-E2E_IMAGES = $(SERVER_IMAGES) $(if $(E2E_REGISTRY)$(E2E_CONNECT)$(findstring console,$(ARGS))$(findstring proxy,$(ARGS)),odradek)
+E2E_IMAGES = $(SERVER_IMAGES) $(if $(E2E_REGISTRY)$(E2E_CONNECT)$(findstring console,$(ARGS))$(findstring proxy,$(ARGS))$(findstring tenants,$(ARGS)),odradek)
 
 # The scenarios also need the next minor version of the brokers and the operator: the same sources with another name. The long
 # scenario `updates_…` needs the next two, and `disaster` needs none.

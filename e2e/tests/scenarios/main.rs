@@ -122,8 +122,8 @@ const SCENARIOS: &[Scenario] = scenarios![
     IgnoredPolicies Long listener_options::listeners_have_their_certificates_ports_and_peers,
     OwnComponents Long gateway::clients_reach_all_brokers_through_one_gateway,
     LocalNodes Long settings::settings_change_while_the_brokers_run,
-    LocalNodes Long tenants::the_guide_for_tenants_runs,
-    // These three need the image `odradek`, which `make e2e` builds if its arguments have "console", "registry" or "proxy".
+    // These four need the image `odradek`, which `make e2e` builds for arguments with "tenants", "console", "registry" or "proxy".
+    HostAddress Long tenants::the_guide_for_tenants_runs,
     LocalNodes Long console::a_console_comes_and_goes_with_its_field,
     LocalNodes Long schema_registry::clients_use_the_schema_registry_through_a_restart,
     LocalNodes Long rest_proxy::curl_uses_the_rest_proxy_through_a_restart,

@@ -3,9 +3,11 @@
 
 use anyhow::{Result, ensure};
 use odradek_e2e::cluster::Cluster;
-use odradek_e2e::diagnosis;
 use odradek_e2e::documented::DocumentedCommands;
 use odradek_e2e::product::{self, OPERATOR_NAMESPACE};
+use odradek_e2e::{diagnosis, network};
+use odradek_harness::certificates::Ca;
+use odradek_harness::tokens::{SigningKey, TokenProvider};
 
 pub(crate) async fn the_guide_for_tenants_runs(cluster: &Cluster) -> Result<()> {
     // Two operators must not watch the same namespace.
@@ -21,11 +23,19 @@ pub(crate) async fn the_guide_for_tenants_runs(cluster: &Cluster) -> Result<()> 
 }
 
 async fn follow_guide(cluster: &Cluster) -> Result<()> {
+    cluster.import(&product::image_archive("odradek", product::VERSION)?).await?;
     let commands = DocumentedCommands::new(cluster, "guides/tenants.md", "default").await?;
     commands.install_clients(cluster)?;
     commands.install_helm()?;
+    let ca = Ca::new("company")?;
+    let provider = TokenProvider::start_on(network::HOST, Some(&ca), SigningKey::rsa("only")?)?;
+    let ca_file = provider.folder().join("ca.crt");
+    std::fs::write(&ca_file, ca.pem())?;
+    let (issuer, ca_file) = (&provider.issuer, ca_file.display());
+    // `odradek login` stores its tokens in the last directory.
+    let variables = format!("export REGISTRY=localhost ISSUER={issuer} ISSUER_CA={ca_file} XDG_STATE_HOME=$PWD/state");
     for step in commands.steps() {
-        step.check_output(&commands.run_text(&format!("REGISTRY=localhost\n{}", step.commands)).await?)?;
+        step.check_output(&commands.run_text(&format!("{variables}\n{}", step.commands)).await?)?;
     }
     let tenant = "--as alice --as-group team-a";
     let operator = "--as system:serviceaccount:odradek-system:odradek";

@@ -35,7 +35,8 @@ fn tools_work_with_several_brokers() -> Result<()> {
         steps::elections(script)?;
         users::passwords(script)?;
         users::quotas(script)?;
-        transactions::transactions(script)
+        transactions::transactions(script)?;
+        acls::security_guide(script)
     });
     ensure!(errors.is_empty(), "{}", errors.join("\n"));
     Ok(())

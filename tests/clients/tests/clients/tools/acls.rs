@@ -1,9 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Steps with `kafka-acls`. All clients of the script are super users, so the ACLs do not affect the other steps.
+//! Steps with `kafka-acls`, and the commands of the guide "Security". All clients of the script are super users, so the ACLs do not affect the other steps.
 
 use super::script::{Script, args};
-use anyhow::Result;
-use odradek_harness::tools::ACLS;
+use anyhow::{Result, bail};
+use odradek_harness::documented::read_steps;
+use odradek_harness::tools::{ACLS, CONFIGS};
 
 /// The output with each ACL on the line of its resource, sorted: the tool prints sets in any order.
 pub(crate) fn in_order(stdout: &str) -> String {
@@ -76,4 +77,26 @@ pub(crate) fn acls(script: &mut Script<'_>) -> Result<()> {
     let matching = [&matching[..], &["--user-principal", "User:bob", "--resource-pattern-type", "match"]].concat();
     script.expect("acls: remove all that match", ACLS, &remove(&matching), &[])?;
     script.until_not("acls: list nothing", ACLS, &list(&[]), "name=").map(drop)
+}
+
+/// Runs the commands of the guide "Security", and checks what they have stored.
+pub(crate) fn security_guide(script: &mut Script<'_>) -> Result<()> {
+    let admin = script.file("admin.properties", "")?;
+    let commands: String = read_steps("docs/guides/security.md")?.into_iter().map(|step| step.commands).collect();
+    for line in commands.replace("\\\n", "").lines() {
+        let with_names = line.replace("broker:9092", "{bootstrap}").replace("admin.properties", &admin);
+        let words: Vec<&str> = with_names.split_whitespace().collect();
+        let tool = match words[0] {
+            "kafka-acls.sh" => ACLS,
+            "kafka-configs.sh" => CONFIGS,
+            other => bail!("the guide uses {other}, which this test does not know"),
+        };
+        script.expect(line, tool, &words[1..], &[])?;
+    }
+    let acls =
+        ["name=orders-, patternType=PREFIXED", "name=billing, patternType=LITERAL", "TRANSACTIONAL_ID, name=billing-"];
+    script.until("guide: its ACLs", ACLS, &args(&[&["--list"]]), &acls)?;
+    let quotas = ["producer_byte_rate=1.048576E7", "controller_mutation_rate=5.0"];
+    script.until("guide: its quotas", CONFIGS, &args(&[&["--describe", "--entity-type", "users"]]), &quotas)?;
+    Ok(())
 }
