@@ -10,6 +10,7 @@ mod disk;
 mod figures;
 mod floor;
 mod groups;
+mod instructions;
 mod jvm;
 mod load;
 mod machine;
@@ -66,6 +67,8 @@ enum Part {
     ManyPartitions,
     /// One broker: the smallest writes and reads, and idle partitions; only Odradek; about 3 minutes.
     Counters,
+    /// The instructions that the audit log, groups and ACLs add, counted by callgrind; only Odradek; about 8 minutes.
+    Identities,
     /// Three brokers: kills and clean stops; about 6 minutes.
     Failover,
     /// Three brokers: latency with three replicas; about 10 minutes.
@@ -326,6 +329,7 @@ impl Arguments {
             Part::Creation => replicas::measure_creation(runs, quick, self.alone)?,
             Part::ManyPartitions => many_partitions::measure(runs, quick)?,
             Part::Counters => counters::measure(runs, quick)?,
+            Part::Identities => production::identities::measure(runs, quick)?,
             Part::Failover => {
                 let mut plan = failover::FailoverPlan::new(quick);
                 if self.alone {

@@ -6,6 +6,7 @@ mod account;
 mod brokers;
 mod clients;
 mod floor;
+pub(crate) mod identities;
 mod member;
 mod session;
 

@@ -15,6 +15,10 @@ pub(super) const PASSWORD: &str = "application-secret";
 pub(super) const PREFIX: &str = "shop-";
 /// ACLs of other users, so that the authorizer has to search.
 pub(super) const OTHER_ACLS: usize = 100;
+pub(super) const TOPIC: i8 = 2;
+const GROUP: i8 = 3;
+const READ: i8 = 3;
+pub(super) const WRITE: i8 = 4;
 const USER: &str = "application";
 const SALT: &[u8] = b"salt of the benchmark";
 const ITERATIONS: NonZeroU32 = NonZeroU32::new(4_096).expect("it is not zero");
@@ -25,16 +29,20 @@ fn salted(password: &str) -> [u8; 64] {
     salted
 }
 
-/// Creates the ACLs (CreateAclsRequest.json, version 1), then the credential (AlterUserScramCredentialsRequest.json,
-/// version 0).
-pub(super) fn create(admin: &mut Connection) -> Result<()> {
-    let (topic, group, prefixed, read, write, allow, sha_512) = (2, 3, 4, 3, 4, 3, 2);
-    let own = [(topic, read), (topic, write), (group, read)].map(|access| (access, PREFIX.to_owned(), USER));
-    let others = (0..OTHER_ACLS).map(|number| ((topic, read), format!("team-{number}-"), "other"));
-    let acls: Vec<_> = others.chain(own).collect();
-    let response = admin.call(start_request(30, 1).array(acls.iter(), |frame, ((kind, operation), name, user)| {
-        let frame = frame.int8(*kind).string(name).int8(prefixed);
-        frame.string(&format!("User:{user}")).string("*").int8(*operation).int8(allow)
+/// An ACL that allows an operation on the resources with a prefix. The numbers are Kafka's codes.
+pub(super) struct Rule {
+    pub(super) principal: String,
+    pub(super) resource: i8,
+    pub(super) prefix: String,
+    pub(super) operation: i8,
+}
+
+/// CreateAclsRequest.json, version 1.
+pub(super) fn allow(admin: &mut Connection, rules: &[Rule]) -> Result<()> {
+    let (prefixed, allow) = (4, 3);
+    let response = admin.call(start_request(30, 1).array(rules.iter(), |frame, rule| {
+        let frame = frame.int8(rule.resource).string(&rule.prefix).int8(prefixed);
+        frame.string(&rule.principal).string("*").int8(rule.operation).int8(allow)
     }))?;
     let mut response = FrameReader(&response);
     let (_throttle_time, count) = (response.int32()?, response.int32()?);
@@ -42,7 +50,22 @@ pub(super) fn create(admin: &mut Connection) -> Result<()> {
         let (error, message) = (response.int16()?, response.string()?);
         ensure!(error == 0, "CreateAcls failed with error {error}: {message}");
     }
+    Ok(())
+}
 
+/// Creates the ACLs, then the credential (AlterUserScramCredentialsRequest.json, version 0).
+pub(super) fn create(admin: &mut Connection) -> Result<()> {
+    let rule = |user: &str, prefix, (resource, operation)| Rule {
+        principal: format!("User:{user}"),
+        resource,
+        prefix,
+        operation,
+    };
+    let own = [(TOPIC, READ), (TOPIC, WRITE), (GROUP, READ)].map(|access| rule(USER, PREFIX.to_owned(), access));
+    let others = (0..OTHER_ACLS).map(|number| rule("other", format!("team-{number}-"), (TOPIC, READ)));
+    allow(admin, &others.chain(own).collect::<Vec<_>>())?;
+
+    let sha_512 = 2;
     let request = start_request(51, 0).no_tags().compact_length(0).compact_length(1);
     let request = request.compact_bytes(USER.as_bytes()).int8(sha_512).int32(ITERATIONS.get() as i32);
     let response = admin.call(request.compact_bytes(SALT).compact_bytes(&salted(PASSWORD)).no_tags().no_tags())?;
@@ -64,6 +87,14 @@ pub(super) fn log_in(connection: &mut Connection, password: &str) -> Result<()> 
         sign(digest::digest(&digest::SHA512, key.as_ref()).as_ref(), &format!("{first},{challenge},{last}"));
     let proof: Vec<u8> = key.as_ref().iter().zip(signature.as_ref()).map(|(left, right)| left ^ right).collect();
     authenticate(connection, &format!("{last},p={}", BASE64_STANDARD.encode(proof))).map(drop)
+}
+
+/// The client's side of RFC 7628.
+pub(super) fn log_in_with_token(connection: &mut Connection, token: &str) -> Result<()> {
+    FrameReader(&connection.call(start_request(17, 1).string("OAUTHBEARER"))?).no_error("SaslHandshake")?;
+    let error = authenticate(connection, &format!("n,,\u{1}auth=Bearer {token}\u{1}\u{1}"))?;
+    ensure!(error.is_empty(), "the token is rejected: {error}");
+    Ok(())
 }
 
 /// SaslAuthenticateRequest.json, version 1.

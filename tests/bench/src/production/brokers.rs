@@ -8,7 +8,8 @@ use crate::raw::messages::{TIMEOUT, start_request};
 use crate::raw::topic::Topic;
 use anyhow::{Context, Result, ensure};
 use odradek_harness::{BrokerHost, BrokerProcesses, ClusterOptions, Flavor, TestFolder, eventually, ports};
-use serde_json::json;
+use serde_json::{Value, json};
+use std::ffi::OsString;
 use std::io::Write;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::Path;
@@ -30,9 +31,14 @@ pub(super) struct SecuredBrokers<'a> {
 impl<'a> SecuredBrokers<'a> {
     /// Starts the brokers and creates the user. Fails unless they enforce TLS, the password and the ACLs.
     pub(super) fn start(flavor: Flavor, tls: &'a Tls) -> Result<Self> {
+        Self::start_with(flavor, tls, &[], &json!({}))
+    }
+
+    /// As [`Self::start`], with the words before each broker's command line, and the section `audit` of Odradek's configuration.
+    pub(super) fn start_with(flavor: Flavor, tls: &'a Tls, launcher: &[OsString], audit: &Value) -> Result<Self> {
         let folder = TestFolder::create()?;
         let path = folder.path();
-        let hosts = (0..3).map(|id| host(&path.join(format!("{id}.pid")))).collect::<Result<_>>()?;
+        let hosts = (0..3).map(|id| host(&path.join(format!("{id}.pid")), launcher)).collect::<Result<_>>()?;
         let coordination = json!({"local": {"leaseFile": path.join("lease")}});
         let options = ClusterOptions { coordination, settings: SETTINGS, ..ClusterOptions::default() };
         let mut processes = BrokerProcesses::configure(flavor, path, hosts, options)?;
@@ -44,6 +50,7 @@ impl<'a> SecuredBrokers<'a> {
             replication_listeners.push(processes.host(id)?.private);
             match flavor {
                 Flavor::Odradek => processes.change_config(id, |config| {
+                    config["audit"] = audit.clone();
                     let listeners = &mut config["listeners"];
                     listeners[1]["tls"] =
                         json!({"certificate": certificate, "key": key, "clientCa": ca, "clientAuth": "required"});
@@ -96,10 +103,11 @@ impl<'a> SecuredBrokers<'a> {
     }
 }
 
-fn host(pid_file: &Path) -> Result<BrokerHost> {
+fn host(pid_file: &Path, launcher: &[OsString]) -> Result<BrokerHost> {
     let ports: [u16; 4] = ports::free()?;
     let [client, authenticated, private, http] = ports.map(|port| SocketAddr::from((Ipv4Addr::LOCALHOST, port)));
-    let launcher = vec!["sh".into(), "-c".into(), r#"echo $$ >"$0" && exec "$@""#.into(), pid_file.into()];
+    let write_pid = ["sh".into(), "-c".into(), r#"echo $$ >"$0" && exec "$@""#.into(), pid_file.into()];
+    let launcher = [&write_pid, launcher].concat();
     Ok(BrokerHost { client, authenticated: Some(authenticated), private, http, launcher, environment: Vec::new() })
 }
 
