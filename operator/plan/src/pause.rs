@@ -11,6 +11,8 @@ use crate::summary;
 const MISSING_IN_KAFKA: &str = "MissingInKafka";
 /// Reason if clients cannot log in with the Secret of a paused User.
 pub(crate) const SECRET_OUTDATED: &str = "SecretOutdated";
+/// The same for the ConfigMap of a ServiceAccount's User.
+pub(crate) const CONFIG_MAP_OUTDATED: &str = "ConfigMapOutdated";
 
 /// Whether the object of a paused resource works.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -39,7 +41,7 @@ impl Observation {
     /// has ended. `is_managed` is false if the resource has never been applied.
     pub(crate) fn conditions(&self, previous: &[Condition], is_managed: bool, pause: &str) -> Vec<NewCondition> {
         let before = conditions::find(previous, "Ready");
-        let observable = [MISSING_IN_KAFKA, SECRET_OUTDATED, CLUSTER_NOT_FOUND, CLUSTER_DELETING];
+        let observable = [MISSING_IN_KAFKA, SECRET_OUTDATED, CONFIG_MAP_OUTDATED, CLUSTER_NOT_FOUND, CLUSTER_DELETING];
         let was_ready = before.is_some_and(|ready| ready.status == "True");
         let was_broken = before.is_some_and(|ready| observable.contains(&ready.reason.as_str()));
         let mut all = summary::paused(previous, pause);

@@ -306,8 +306,11 @@ async fn observe(
         Err(cause) => return Ok(Observation::of_unreachable(cause)),
     };
     let view = context.kafka.user(&valid.cluster, &valid.desired.name).await;
-    Ok(view
-        .map_or(Observation::Failed, |view| plan::observe(&valid.desired, &view, secret.as_ref(), &cluster.listeners)))
+    let found = view.map(|view| plan::observe(&valid.desired, &view, secret.as_ref(), &cluster.listeners));
+    if matches!(found, Ok(Observation::Works)) && user.spec.authentication.type_ == AuthenticationType::ServiceAccount {
+        return Box::pin(service_account::observe(user, cluster, context)).await;
+    }
+    Ok(found.unwrap_or(Observation::Failed))
 }
 
 /// Renews the certificates in the Secret of a paused or invalid User, its own and those that it trusts, and reports a missing Secret.

@@ -12,6 +12,7 @@ use odradek_crds::user::AuthenticationType;
 use odradek_plan::cluster::client_access::ClientListener;
 use odradek_plan::cluster::reference::{self, ClusterState, ReferencedCluster};
 use odradek_plan::ownership::check_owner;
+use odradek_plan::pause::Observation;
 use odradek_plan::user::service_account::{self, NO_SERVICE_ACCOUNT};
 use odradek_plan::user::status::UserOutcome;
 use odradek_plan::user::{reconcile, validate};
@@ -84,6 +85,15 @@ pub(super) async fn renew_authorities(
         }
         _ => Ok(()),
     }
+}
+
+/// Checks whether the ConfigMap of a paused User still works.
+pub(super) async fn observe(
+    user: &User,
+    cluster: &ReferencedCluster,
+    context: &Context,
+) -> Result<Observation, UserOutcome> {
+    Ok(service_account::observe(user, cluster, read(user, context).await?.as_ref()))
 }
 
 /// Deletes the ConfigMap of a User that has another type of authentication now.

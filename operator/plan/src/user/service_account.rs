@@ -19,6 +19,7 @@ use crate::cluster::client_properties::{self, PROPERTIES, lines, trust_store};
 use crate::cluster::reference::ReferencedCluster;
 use crate::failure::ValidationError;
 use crate::ownership::Ownership;
+use crate::pause::{CONFIG_MAP_OUTDATED, Observation};
 
 /// Where a pod mounts the files. Java needs the absolute path of the token.
 pub const FOLDER: &str = "/var/run/odradek";
@@ -51,6 +52,16 @@ pub fn obstacle(desired: &DesiredUser, has_listener: bool) -> Option<ValidationE
         return None;
     };
     Some(ValidationError { reason, message: message.to_owned() })
+}
+
+/// Checks whether the pods of a paused User can reach a listener with its `live` ConfigMap.
+pub fn observe(user: &User, cluster: &ReferencedCluster, live: Option<&ConfigMap>) -> Observation {
+    let servers = live.and_then(|live| live.data.as_ref()?.get(BOOTSTRAP_SERVERS));
+    if listener(user, cluster, live).is_some_and(|listener| servers == Some(&listener.bootstrap_servers)) {
+        return Observation::Works;
+    }
+    let message = "the ConfigMap was deleted, or no longer fits a listener of the Cluster; end the pause to update it";
+    Observation::Broken(CONFIG_MAP_OUTDATED, message.into())
 }
 
 /// Recognizes the ConfigMap of a User, even if a backup has restored it without its owner.
