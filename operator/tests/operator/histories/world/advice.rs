@@ -116,6 +116,9 @@ impl World {
                 "no broker serves: {}",
                 describe(resource)
             );
+            // Such a status was written before the former pod had ended. The operator has to replace it.
+            let is_outdated = state(resource) == "VolumeBeingDeleted" || is_true(resource, "Available");
+            ensure!(!is_outdated, "the status still describes the former pod: {}", describe(resource));
             let step = advice::first_step(text(&condition(resource, "Stalled")["message"]));
             ensure!(
                 step.is_none_or(|step| !taken.contains(&step)),
