@@ -1,6 +1,6 @@
 module odradek.dev/clients/go/rest
 
-go 1.26.0
+go 1.27.0
 
 require (
 	github.com/antihax/optional v1.0.0

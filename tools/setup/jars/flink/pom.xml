@@ -10,6 +10,7 @@
   <packaging>pom</packaging>
   <properties>
     <project.build.sourceEncoding>UTF-8</project.build.sourceEncoding>
+    <!-- The Kafka connector is built for this minor version of Flink, and Flink for this major version of SLF4J. -->
     <flink.version>2.2.1</flink.version>
     <connector.version>5.0.0-2.2</connector.version>
     <slf4j.version>1.7.36</slf4j.version>
@@ -47,7 +48,7 @@
         <plugin>
           <groupId>org.apache.maven.plugins</groupId>
           <artifactId>maven-dependency-plugin</artifactId>
-          <version>3.8.1</version>
+          <version>3.11.0</version>
         </plugin>
       </plugins>
     </pluginManagement>
