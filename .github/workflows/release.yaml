@@ -14,7 +14,7 @@ jobs:
     timeout-minutes: 240
     # The programs need the glibc that they are built with, so this is the oldest supported system. The checks start containers.
     container:
-      image: rust:1.95-bookworm
+      image: rust:1.100-bookworm
       options: --privileged
     env:
       # A variable of the repository: host and path below which images and charts will be published.
@@ -25,6 +25,18 @@ jobs:
         with:
           go-version-file: tools/setup/helm/go.mod
           cache: false
+      - uses: actions/setup-java@v5
+        with:
+          distribution: temurin
+          java-version: "25"
+      - uses: stCarolas/setup-maven@v5
+        with:
+          maven-version: 3.10.3
+      # actions/setup-python has no builds for Debian.
+      - uses: astral-sh/setup-uv@v7
+      - run: |
+          uv python install
+          dirname "$(uv python find)" >>"$GITHUB_PATH"
       - run: git config --global --add safe.directory "$PWD"
       - run: make release check-release RELEASE="$PWD/target/release-files"
       - uses: actions/upload-artifact@v5

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # SPDX-License-Identifier: Apache-2.0
-# Chromium, Node.js and the npm packages of tests/browser. `tools/setup/install browser` sources this file.
+# Chromium and the npm packages of tests/browser. `tools/setup/install browser` sources this file.
 #
 # usage: tools/setup/browser.sh --packages   print the folder that has node_modules, whether it is there or not
 if [ "${BASH_SOURCE[0]}" = "$0" ]; then
@@ -18,8 +18,6 @@ install_browser() {
   need chromium "${ODRADEK_CHROMIUM:-chromium}"
   # The checks of the layout need a font.
   if installs_packages; then need fonts-dejavu-core /usr/share/fonts/truetype/dejavu/DejaVuSans.ttf; fi
-  need nodejs node
-  [ -d "$packages" ] || need npm npm
   packages_present
   node_present
   [ -d "$packages" ] ||

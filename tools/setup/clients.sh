@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # SPDX-License-Identifier: Apache-2.0
 # Kafka's own programs, for the client checks, the codec's differential test and the benchmarks: Apache Kafka's
-# jars from Maven Central, a JDK, kcat, and the client for Python.
+# jars from Maven Central, kcat, and the client for Python.
 # `tools/setup/install clients` sources this file; it also runs alone.
 #
 # usage: tools/setup/clients.sh [--jars | --clients-jar | --connect-jars | --connect-plugins | --streams-jars |
@@ -51,11 +51,11 @@ suite_folder() { jars_folder suite-newest suite-previous; }
 flink_folder() { jars_folder flink; }
 spring_folder() { jars_folder spring; }
 plugins_folder() { jars_folder debezium-postgres debezium-jdbc; }
-python_folder() { echo "$cache/python-$(key "" "$setup/clients-requirements.txt")"; }
+python_folder() { echo "$cache/python-$(key "" "$root/.python-version" "$setup/clients-requirements.txt")"; }
 registry_jars_folder() { jars_folder registry; }
-registry_python_folder() { echo "$cache/python-$(key "" "$setup/registry-requirements.txt")"; }
+registry_python_folder() { echo "$cache/python-$(key "" "$root/.python-version" "$setup/registry-requirements.txt")"; }
 registry_node_folder() { echo "$cache/registry-packages-$(key "" "$root/tests/clients/node/package-lock.json")"; }
-rest_proxy_python_folder() { echo "$cache/python-$(key "" "$setup/rest-proxy-requirements.txt")"; }
+rest_proxy_python_folder() { echo "$cache/python-$(key "" "$root/.python-version" "$setup/rest-proxy-requirements.txt")"; }
 
 kafka_version() { sed -n 's|.*<kafka.version>\(.*\)</kafka.version>.*|\1|p' "$setup/jars/kafka/pom.xml"; }
 clients_jar() { echo "$(clients_folder)/kafka/kafka-clients-$(kafka_version).jar"; }
@@ -66,6 +66,7 @@ fetch_jars() {
   local folder="$1" what="$2" part
   shift 2
   [ -d "$folder" ] && return
+  maven_present
   rm -rf "$folder.new"
   for part in "$@"; do
     step jars "downloading the jars of $what from Maven Central: $part" mvn -B -f "$setup/jars/$part/pom.xml" \
@@ -78,14 +79,11 @@ install_clients() {
   local clients connect
   clients="$(clients_folder)"
   connect="$(connect_folder)"
-  need "openjdk-$java_minimum-jdk-headless" java
-  need "openjdk-$java_minimum-jdk-headless" javac
   need kcat kcat
   need jq jq
   need openssl openssl
-  need_python
-  [[ -d "$clients" && -d "$connect" ]] || need maven mvn
   packages_present
+  python_present
   java_present
   [ -d "$clients" ] || locked jars fetch_jars "$clients" "Apache Kafka (about 55 MB)" kafka
   [ -d "$connect" ] || locked jars fetch_jars "$connect" "Kafka Connect (about 35 MB)" connect
@@ -95,6 +93,7 @@ install_clients() {
 fetch_older_clients() {
   local version artifact
   [ -d "$1" ] && return
+  maven_present
   for version in "${older_client_versions[@]}"; do
     for artifact in "org.apache.kafka:kafka-clients:$version" org.slf4j:slf4j-{api,simple}:1.7.36; do
       # The pom has the version of Maven's plugin.
@@ -108,13 +107,12 @@ fetch_older_clients() {
 install_older_clients() {
   local jars
   jars="$(older_clients_folder)"
-  [ -d "$jars" ] || need maven mvn
-  packages_present
   [ -d "$jars" ] || locked jars fetch_older_clients "$jars"
 }
 
 fetch_tiered_plugin() {
   [ -d "$1" ] && return
+  maven_present
   step jars "downloading Apache Kafka's LocalTieredStorage from Maven Central" mvn -B -f "$setup/jars/kafka/pom.xml" \
     dependency:copy -Dartifact="org.apache.kafka:kafka-storage:$(kafka_version):jar:test-fixtures" -DoutputDirectory="$1.new"
   mv "$1.new" "$1"
@@ -124,8 +122,6 @@ fetch_tiered_plugin() {
 install_tiered_plugin() {
   local plugin
   plugin="$(tiered_plugin_folder)"
-  [ -d "$plugin" ] || need maven mvn
-  packages_present
   [ -d "$plugin" ] || locked jars fetch_tiered_plugin "$plugin"
 }
 
@@ -133,8 +129,6 @@ install_tiered_plugin() {
 install_streams() {
   local streams
   streams="$(streams_folder)"
-  [ -d "$streams" ] || need maven mvn
-  packages_present
   [ -d "$streams" ] || locked jars fetch_jars "$streams" "Kafka Streams (about 105 MB)" streams
 }
 
@@ -142,10 +136,7 @@ install_streams() {
 install_kafka_suite() {
   local jars
   jars="$(suite_folder)"
-  need "openjdk-$java_minimum-jdk-headless" javac
-  need_python
-  [ -d "$jars" ] || need maven mvn
-  packages_present
+  python_present
   java_present
   [ -d "$jars" ] || locked jars fetch_jars "$jars" "Apache Kafka's tests (about 330 MB)" suite-newest suite-previous
 }
@@ -155,8 +146,6 @@ install_frameworks() {
   local flink spring
   flink="$(flink_folder)"
   spring="$(spring_folder)"
-  [[ -d "$flink" && -d "$spring" ]] || need maven mvn
-  packages_present
   [ -d "$flink" ] || locked jars fetch_jars "$flink" "Apache Flink (about 85 MB)" flink
   [ -d "$spring" ] || locked jars fetch_jars "$spring" "Spring Boot (about 30 MB)" spring
 }
@@ -165,9 +154,7 @@ install_frameworks() {
 install_registry() {
   local jars
   jars="$(registry_jars_folder)"
-  need_python
-  [ -d "$jars" ] || need maven mvn
-  packages_present
+  python_present
   [ -d "$jars" ] || locked jars fetch_jars "$jars" "Confluent's registry client (about 25 MB)" registry
   locked python fetch_python_packages "$(registry_python_folder)" "Confluent's serialisers for Python (about 30 MB)" \
     "$setup/registry-requirements.txt"
@@ -177,9 +164,6 @@ install_registry() {
 install_registry_node() {
   local packages
   packages="$(registry_node_folder)"
-  need nodejs node
-  [ -d "$packages" ] || need npm npm
-  packages_present
   node_present
   [ -d "$packages" ] ||
     locked registry-packages fetch_npm_packages "$packages" "the registry's clients for Node.js" "$root/tests/clients/node"
@@ -189,8 +173,8 @@ install_registry_node() {
 install_rest_proxy() {
   need curl curl
   need haproxy haproxy
-  need_python
   packages_present
+  python_present
   locked python fetch_python_packages "$(rest_proxy_python_folder)" "the REST proxy's clients for Python (about 20 MB)" \
     "$setup/rest-proxy-requirements.txt"
 }
@@ -201,7 +185,6 @@ install_databases() {
   plugins="$(plugins_folder)"
   [ -x "$(postgres_programs)/initdb" ] || need postgresql initdb
   need mariadb-server mariadbd
-  [ -d "$plugins" ] || need maven mvn
   packages_present
   [ -d "$plugins" ] || locked jars fetch_jars "$plugins" "Debezium (about 25 MB)" debezium-postgres debezium-jdbc
 }

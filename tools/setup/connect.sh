@@ -23,7 +23,7 @@ build_kafka_image() {
   mkdir -p "$folder"/{bin,etc,usr/bin,opt/java,opt/kafka/{bin,config}}
   step kafka-image "assembling a stand-in for the image apache/kafka" jlink -J-XX:TieredStopAtLevel=1 --output "$java" \
     --no-header-files --no-man-pages \
-    --add-modules java.se,jdk.charsets,jdk.crypto.ec,jdk.management,jdk.net,jdk.security.auth,jdk.unsupported,jdk.zipfs
+    --add-modules java.se,jdk.charsets,jdk.management,jdk.net,jdk.security.auth,jdk.unsupported,jdk.zipfs
   "$java/bin/java" -Xshare:dump >/dev/null
   cp -r "$("$setup/clients.sh" --connect-jars)" "$folder/opt/kafka/libs"
   # Kafka's scripts keep the file connectors off the class path.
@@ -50,6 +50,7 @@ sample_artifacts() { sed -n 's/^ *- maven: //p' "$root"/manifests/connect/*.yaml
 fetch_connect_plugins() {
   local artifact group name version
   [ -d "$1" ] && return
+  maven_present
   for artifact in $(sample_artifacts); do
     IFS=: read -r group name version _ <<<"$artifact"
     # The pom has the version of Maven's plugin.

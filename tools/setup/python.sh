@@ -1,12 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
-# Packages from PyPI, in virtual environments. To be sourced after packages.sh.
+# Packages from PyPI, in virtual environments. To be sourced after cache.sh.
 # shellcheck shell=bash # a sourced file has no shebang
-
-# need_python: as `need`, for Python with virtual environments, which Debian packages separately.
-need_python() {
-  need python3 python3
-  python3 -c 'import ensurepip' 2>/dev/null || missing+=(python3-venv)
-}
 
 # fetch_python_packages FOLDER WHAT REQUIREMENTS: a virtual environment with the packages of this file, unless it is complete.
 fetch_python_packages() {

@@ -1,13 +1,14 @@
 # SPDX-License-Identifier: Apache-2.0
-# The compilers and the runtimes of Java and Node.js: whether they are there and new enough. To be sourced after cache.sh.
+# Checks that the compilers, the runtimes and Maven are installed and new enough. To be sourced after cache.sh.
 #
-# Each minimum stands in one place: Rust's in Cargo.toml, Go's in the go.mod files beside this file, the others here.
-# They are never installed or changed by us, only named, with the next step.
+# Rust's minimum is in Cargo.toml, Go's in the go.mod files beside this file, Python's in .python-version, and the others are here.
+# Debian 12's packages of these tools are too old, so the checks install nothing and only say what to do.
 # shellcheck shell=bash # a sourced file has no shebang
 : "${root:?source cache.sh first}" "${setup:?source cache.sh first}"
 
-java_minimum=17
-node_minimum=18.19
+java_minimum=25
+maven_minimum=3.10
+node_minimum=26
 
 # at_least VERSION MINIMUM: whether a version is not below another, number by number.
 at_least() {
@@ -34,7 +35,7 @@ rust_present() {
 go_present() {
   local minimum how version folder newest
   minimum="$(for folder in "$@"; do sed -n 's/^go \([0-9.]*\)$/\1/p' "$setup/$folder/go.mod"; done | sort -V | tail -n 1)"
-  newest="$(for folder in "$@"; do grep -lx "go $minimum" "$setup/$folder/go.mod"; done | head -n 1)"
+  newest="$(for folder in "$@"; do grep -lx "go $minimum" "$setup/$folder/go.mod" && break; done)"
   how="install Go $minimum or newer (https://go.dev/dl), before the old one in PATH"
   command -v go >/dev/null || fail "go is missing: $how"
   # Asked in the module that wants the most: a Go that may fetch a newer one by itself (GOTOOLCHAIN=auto) does so.
@@ -44,17 +45,37 @@ go_present() {
 
 java_present() {
   local tool version how
-  how="install a JDK $java_minimum or newer (Debian: apt-get install openjdk-$java_minimum-jdk-headless) and put it first in PATH"
+  how="install a JDK $java_minimum or newer (https://adoptium.net) and put it first in PATH"
   for tool in java javac; do
     command -v "$tool" >/dev/null || fail "$tool is missing: $how"
-    # `openjdk version "17.0.15" 2025-04-15`, `javac 17.0.15`; before 9 it was 1.8.
+    # `openjdk version "25.0.3" 2026-04-21`, `javac 25.0.3`; before 9 it was 1.8.
     version="$("$tool" -version 2>&1 |
       sed -n -e 's/^.* version "\([0-9.]*\).*/\1/p' -e 's/^javac \([0-9.]*\).*/\1/p' | head -n 1)" || true
     new_enough "$tool" "$version" "$java_minimum" "$how"
   done
 }
 
+maven_present() {
+  local version how="install Maven $maven_minimum or newer (https://maven.apache.org) and put it first in PATH"
+  command -v mvn >/dev/null || fail "mvn is missing: $how"
+  version="$(mvn -B --version | sed -n 's/.*Apache Maven \([0-9.]*\).*/\1/p')" || true
+  new_enough Maven "$version" "$maven_minimum" "$how"
+}
+
 node_present() {
-  new_enough Node.js "$(node --version 2>/dev/null | sed 's/^v//')" "$node_minimum" \
-    "install Node.js $node_minimum or newer (Debian: apt-get install nodejs npm) and put it first in PATH"
+  local tool how="install Node.js $node_minimum or newer with npm (https://nodejs.org) and put it first in PATH"
+  for tool in node npm; do
+    command -v "$tool" >/dev/null || fail "$tool is missing: $how"
+  done
+  new_enough Node.js "$(node --version | sed 's/^v//')" "$node_minimum" "$how"
+}
+
+python_present() {
+  local minimum how
+  minimum="$(cat "$root/.python-version")"
+  how="install Python $minimum or newer with its module venv (https://www.python.org) and put it first in PATH"
+  command -v python3 >/dev/null || fail "python3 is missing: $how"
+  new_enough Python "$(python3 --version | sed -n 's/^Python \([0-9.]*\).*/\1/p')" "$minimum" "$how"
+  # Some distributions package virtual environments separately.
+  python3 -c 'import ensurepip' 2>/dev/null || fail "python3 cannot create virtual environments: $how"
 }

@@ -12,6 +12,20 @@ runs:
       with:
         go-version-file: tools/setup/helm/go.mod
         cache: false
+    - uses: actions/setup-java@v5
+      with:
+        distribution: temurin
+        java-version: "25"
+    - uses: stCarolas/setup-maven@v5
+      with:
+        maven-version: 3.10.3
+    - uses: actions/setup-python@v6
+      with:
+        python-version-file: .python-version
+    - uses: actions/setup-node@v6
+      with:
+        node-version-file: tests/browser/package.json
+        package-manager-cache: false
     - uses: mamba-org/setup-micromamba@v2
       with:
         init-shell: none

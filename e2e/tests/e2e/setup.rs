@@ -57,16 +57,14 @@ impl Fakes {
 #[test]
 fn the_error_for_an_old_compiler_says_how_to_update_it() {
     let fakes = Fakes::new();
-    fakes.add("rustc", "echo 'rustc 1.94.1 (0123456 2026-03-01)'");
+    fakes.add("rustc", "echo 'rustc 1.99.1 (0123456 2026-03-01)'");
     fakes.add("cargo", "true");
     let error = fakes.error("rust_present");
-    assert!(error.contains("Rust is 1.94.1, and this needs 1.95 or newer") && error.contains("rustup"), "{error}");
+    assert!(error.contains("Rust is 1.99.1, and this needs 1.100 or newer") && error.contains("rustup"), "{error}");
 
-    fakes.add("go", "echo go1.24.3");
+    fakes.add("go", "echo go1.26.3");
     let error = fakes.error("go_present kubernetes helm");
-    assert!(error.contains("Go is 1.24.3, and this needs 1.26.0 or newer") && error.contains("go.dev/dl"), "{error}");
-    // Each module has its own minimum version, in its go.mod.
-    fakes.assert_success("go_present kubernetes");
+    assert!(error.contains("Go is 1.26.3, and this needs 1.27.0 or newer") && error.contains("go.dev/dl"), "{error}");
 
     fakes.add(
         "java",
@@ -74,7 +72,20 @@ fn the_error_for_an_old_compiler_says_how_to_update_it() {
     );
     fakes.add("javac", "echo 'javac 11.0.2'");
     let error = fakes.error("java_present");
-    assert!(error.contains("java is 11.0.2, and this needs 17 or newer") && error.contains("jdk"), "{error}");
+    assert!(error.contains("java is 11.0.2, and this needs 25 or newer") && error.contains("JDK"), "{error}");
+
+    fakes.add("mvn", "echo 'Apache Maven 3.9.11 (0123456)'");
+    let error = fakes.error("maven_present");
+    assert!(error.contains("Maven is 3.9.11, and this needs 3.10 or newer"), "{error}");
+
+    fakes.add("node", "echo v18.19.0");
+    fakes.add("npm", "true");
+    let error = fakes.error("node_present");
+    assert!(error.contains("Node.js is 18.19.0, and this needs 26 or newer"), "{error}");
+
+    fakes.add("python3", "echo 'Python 3.9.2'");
+    let error = fakes.error("python_present");
+    assert!(error.contains("Python is 3.9.2, and this needs 3.15 or newer"), "{error}");
 }
 
 #[test]
@@ -113,13 +124,17 @@ fn a_filter_must_select_a_test() {
 fn newer_compilers_are_accepted() {
     let fakes = Fakes::new();
     fakes.add("cargo", "true");
-    fakes.add("rustc", "echo 'rustc 1.100.0-nightly (0123456 2027-03-01)'");
-    fakes.add("go", "echo go1.26.0");
-    fakes.add("java", "echo 'openjdk version \"21.0.1\" 2023-10-17' >&2");
-    fakes.add("javac", "echo 'javac 17'");
+    fakes.add("rustc", "echo 'rustc 1.101.0-nightly (0123456 2027-03-01)'");
+    fakes.add("go", "echo go1.27.0");
+    fakes.add("java", "echo 'openjdk version \"26.0.1\" 2026-04-21' >&2");
+    fakes.add("javac", "echo 'javac 25'");
+    fakes.add("mvn", "echo 'Apache Maven 4.0.0 (0123456)'");
+    fakes.add("node", "echo v26.0.0");
+    fakes.add("npm", "true");
+    fakes.add("python3", "echo 'Python 3.15.0rc1'");
     fakes.assert_success("rust_present");
     fakes.assert_success("go_present kubernetes dns helm");
-    fakes.assert_success("java_present");
+    fakes.assert_success("java_present; maven_present; node_present; python_present");
 }
 
 #[test]

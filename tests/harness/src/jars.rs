@@ -149,6 +149,9 @@ pub(crate) fn java_at(program: &Path, jars: &[PathBuf]) -> Result<Command> {
     command.arg(format!("-Dlog4j2.configurationFile={}", configuration.display()));
     // Flink's jars have no log4j.
     command.arg("-Dorg.slf4j.simpleLogger.defaultLogLevel=warn");
+    // Without these, the JVM warns on standard error about the native code of Kafka's codecs and about libraries
+    // that use `sun.misc.Unsafe`.
+    command.args(["--enable-native-access=ALL-UNNAMED", "--sun-misc-unsafe-memory-access=allow"]);
     command.arg("-cp").arg(std::env::join_paths(jars)?);
     Ok(command)
 }
@@ -162,7 +165,7 @@ pub fn compile_classes(jars: &[PathBuf], names: &[&str], folder: &Path) -> Resul
         .arg(std::env::join_paths(jars)?)
         .args(names.iter().map(|name| checkout().join(format!("tests/clients/java/{name}.java"))))
         .output()
-        .context("running javac (`tools/setup/install clients` installs a JDK)")?;
+        .context("running javac (`tools/setup/install clients` checks the JDK)")?;
     ensure!(output.status.success(), "javac: {}", String::from_utf8_lossy(&output.stderr));
     Ok(())
 }

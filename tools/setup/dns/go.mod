@@ -1,6 +1,6 @@
 module odradek.dev/setup/dns
 
-go 1.24.0
+go 1.27.0
 
 tool github.com/coredns/coredns
 

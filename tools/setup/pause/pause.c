@@ -6,10 +6,10 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
-static void end(int signal_number) { (void)signal_number; _exit(0); }
-static void reap(int signal_number) { (void)signal_number; while (waitpid(-1, NULL, WNOHANG) > 0) {} }
+static void end(int) { _exit(0); }
+static void reap(int) { while (waitpid(-1, NULL, WNOHANG) > 0) {} }
 
-int main(void) {
+int main() {
   signal(SIGINT, end);
   signal(SIGTERM, end);
   signal(SIGCHLD, reap);
