@@ -8,7 +8,7 @@
 # `make images` and releases are built offline, by the stages from scratch alone; tools/release/dist extracts them.
 
 # A Debian with Rust, a C compiler, make, certificate authorities and time zones.
-ARG BUILD_IMAGE=rust:1.95-bookworm
+ARG BUILD_IMAGE=rust:1.100-bookworm
 
 FROM ${BUILD_IMAGE} AS build
 # A profile of Cargo.toml: dist is that of releases, dev compiles several times faster.

@@ -225,8 +225,7 @@ fn for_listener(user: &User, secret: &Secret, cluster: &Cluster, wanted: Option<
         } else {
             format!("choose --listener {}", usable.join(" or "))
         };
-        let (cluster, wanted) =
-            (&user.spec.cluster_ref.name, wanted.map(|name| format!(" {name}")).unwrap_or_default());
+        let (cluster, wanted) = (&user.spec.cluster_ref.name, wanted.map_or_default(|name| format!(" {name}")));
         bail!(
             "Cluster {cluster} has no listener{wanted} with an address that accepts {}; {next_step}",
             proof.description()
@@ -284,7 +283,7 @@ fn write(folder: &Path, files: &BTreeMap<String, Vec<u8>>, overwrite: bool) -> R
 
 fn text(outcome: &Outcome, object: &Object) -> String {
     let Outcome { dir, files, listener, bootstrap_servers, .. } = outcome;
-    let listener = listener.as_ref().map(|name| format!(" (listener {name})")).unwrap_or_default();
+    let listener = listener.as_ref().map_or_default(|name| format!(" (listener {name})"));
     let (files, addresses) = (files.join(", "), escaped(bootstrap_servers));
     let text = format!("wrote the files of {object} to {dir}: {files}\nbootstrap servers{listener}: {addresses}\n");
     if outcome.internal {

@@ -68,7 +68,7 @@ pub(crate) async fn note_new_queue(client: &mut Client, name: &str, topic: &Topi
         Some(format!(
             "odradek: queue {name} does not exist{}, so this worker creates it. By default it starts at the end of \
              topic {topic} and keeps no dead letters; `odradek queue delete {name}` removes it",
-            similar.map(|similar| format!(" (did you mean {similar}?)")).unwrap_or_default()
+            similar.map_or_default(|similar| format!(" (did you mean {similar}?)"))
         ))
     };
     if let Ok(Some(warning)) = timeout(WARNING_TIMEOUT, Box::pin(warning)).await {

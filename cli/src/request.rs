@@ -220,7 +220,7 @@ async fn send(change: &Change, dry_run: bool, yes: bool, options: &Options) -> a
         warnings: &warnings,
     };
     output::print_result(options.output, &outcome, |outcome| {
-        outcome.preview.map(|preview| preview_text(object, preview) + &loads_text(preview)).unwrap_or_default()
+        outcome.preview.map_or_default(|preview| preview_text(object, preview) + &loads_text(preview))
     })
 }
 

@@ -183,7 +183,7 @@ fn name(path: &Path) -> Option<String> {
 /// The folders whose path starts with `prefix`, which may end in the middle of a name.
 fn folders_with(prefix: &Path) -> Vec<PathBuf> {
     let begin = prefix.to_string_lossy();
-    let siblings = prefix.parent().map(entries).unwrap_or_default();
+    let siblings = prefix.parent().map_or_default(entries);
     siblings.into_iter().filter(|path| path.to_string_lossy().starts_with(begin.as_ref())).collect()
 }
 

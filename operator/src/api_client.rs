@@ -252,7 +252,9 @@ mod tests {
             kube::Api::<Secret>::default_namespaced(guard(Client::new(finds_all, "shop"), Planted::default()));
         assert!(secrets.get_opt("orders.v1-password").await.unwrap().is_some());
         for name in ["?limit=9", "a?watch=1", "../../kafka/secrets/a", "a/..", "#", "%2e%2e", "."] {
-            assert_eq!(secrets.get_opt(name).await.unwrap(), None, "{name}");
+            // The library rejects some of these names itself, and sends no request either.
+            let found = secrets.get_opt(name).await;
+            assert!(matches!(found, Ok(None) | Err(kube::Error::BuildRequest(_))), "{name}: {found:?}");
         }
     }
 

@@ -273,7 +273,7 @@ impl Poll {
         let Err(error) = connection.change(connector, request).await else { return Ok(()) };
         // Read again, since the kubelet may have updated a file during the request.
         let mounted = Box::pin(self.read_secrets(connect)).await.ok().and_then(Result::ok);
-        Err(error.explain(request.has_settings(), &mounted.map(|mounted| mounted.redactor).unwrap_or_default()))
+        Err(error.explain(request.has_settings(), &mounted.map_or_default(|mounted| mounted.redactor)))
     }
 
     /// Reads the Secrets at the first call. Most polls need none. The inner result says whether they fit into the budget.

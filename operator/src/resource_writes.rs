@@ -162,7 +162,7 @@ where
     if !write_status(resource, status, &context.client).await? {
         return Ok(true);
     }
-    for new in conditions::changed(previous.map(conditions_of).unwrap_or_default(), conditions_of(status)) {
+    for new in conditions::changed(previous.map_or_default(conditions_of), conditions_of(status)) {
         if new.status == "True" && (new.type_ == "Stalled" || new.reason == DELETION_FAILED) {
             let (about, note) = (resource.object_ref(&()), format!("{}=True: {}", new.type_, new.message));
             context.publish_event(&about, None, EventType::Warning, &new.reason, "Reconcile", note).await;

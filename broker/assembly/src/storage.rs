@@ -215,7 +215,7 @@ fn open_metadata_log(
     let dir = options.path.join(METADATA_FOLDER);
     let own_lease = options.lease.filter(|_| options.is_single_broker).map(FileLease::read).transpose()?.flatten();
     let expected = ExpectedMetadata {
-        committed: own_lease.map(|lease| lease.committed).unwrap_or_default(),
+        committed: own_lease.map_or_default(|lease| lease.committed),
         registration: read_clean_shutdown_epoch(disk.as_ref(), options.path),
     };
     let error = match MetadataLog::open_expecting(Arc::clone(disk), &dir, expected) {

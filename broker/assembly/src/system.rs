@@ -32,7 +32,7 @@ impl Random for SystemRandom {
 
 /// The boot id in a file, which changes with each boot of the machine; empty if unknown.
 pub(crate) fn boot_id(file: &Path) -> String {
-    read(file).map(|text| text.trim().to_owned()).unwrap_or_default()
+    read(file).map_or_default(|text| text.trim().to_owned())
 }
 
 /// The uid of this process's pod, which the operator sets as `POD_UID`.

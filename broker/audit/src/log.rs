@@ -555,7 +555,7 @@ impl<K: AllowanceHolder> AuditLog<K> {
 /// The last lines of a run have no later chance, so they may exceed the allowances. The table bounds them.
 fn report<K: AllowanceHolder>(summaries: &mut Summaries<K>, lines: &mut OtherLines<K>, now: Now, is_last: bool) {
     summaries.report_all(now.wall_ms, |holder, summary| {
-        lines.push(Some(holder).filter(|_| !is_last), summary.kind, summary.line(), now.wall_ms)
+        lines.push((!is_last).then_some(holder), summary.kind, summary.line(), now.wall_ms)
     });
 }
 

@@ -56,7 +56,7 @@ impl Member {
 
     pub(crate) fn metadata(&self, protocol: Option<&str>) -> Bytes {
         let found = self.protocols.iter().find(|p| Some(p.name.as_ref()) == protocol);
-        found.map(|p| p.metadata.clone()).unwrap_or_default()
+        found.map_or_default(|p| p.metadata.clone())
     }
 
     /// Whether the member waits for a response. It sends no heartbeats meanwhile, so its session must not expire

@@ -132,7 +132,7 @@ impl LeaderEpochCache {
 
     /// The epochs that the log had before it lost its end; empty if no start has kept them, or if their file is corrupt.
     pub(crate) fn load_cut(disk: &dyn Disk, dir: &Path) -> Result<LeaderEpochs, DiskError> {
-        Ok(Self::load_file(disk, &dir.join(CUT_EPOCHS))?.map(|cut| cut.epochs).unwrap_or_default())
+        Ok(Self::load_file(disk, &dir.join(CUT_EPOCHS))?.map_or_default(|cut| cut.epochs))
     }
 
     /// Durably keeps these epochs for [`Self::load_cut`], unless an earlier start has kept later ones.

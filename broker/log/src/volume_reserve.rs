@@ -174,7 +174,7 @@ impl VolumeReserve {
     ) -> Result<(), DiskError> {
         let volume = &*self.volume;
         let take = |left: u64| left.checked_sub(needed.bytes + needed.inodes * UNMEASURED_FILE_BYTES);
-        if volume.unmeasured_bytes.fetch_update(Ordering::Relaxed, Ordering::Relaxed, take).is_ok() {
+        if volume.unmeasured_bytes.try_update(Ordering::Relaxed, Ordering::Relaxed, take).is_ok() {
             return Ok(());
         }
         let measured = Measurement::take(disk, &volume.path)?;

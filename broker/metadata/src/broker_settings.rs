@@ -163,7 +163,7 @@ fn check_unused(name: &str, value: &str) -> Result<(), SettingsError> {
 
 /// The settings of the authorizer, if there is one.
 fn authorizer(values: &BTreeMap<&'static str, String>) -> Option<AuthorizerSettings> {
-    let value = |name| values.get(name).map(String::as_str).unwrap_or_default();
+    let value = |name| values.get(name).map_or_default(String::as_str);
     (!value("authorizer.class.name").is_empty()).then(|| AuthorizerSettings {
         super_users: value("super.users").split(';').filter_map(|principal| principal.parse().ok()).collect(),
         allow_without_acl: value("allow.everyone.if.no.acl.found") == "true",

@@ -82,7 +82,7 @@ impl SharedTask {
         CURRENT.set(Some(CurrentPoll { task: Arc::clone(self), is_guest, guests: Vec::new() }));
         // As in a task, a panic ends only this connection.
         let polled = catch_unwind(AssertUnwindSafe(|| running.as_mut().poll(&mut Context::from_waker(&self.waker))));
-        let guests = CURRENT.take().map(|current| current.guests).unwrap_or_default();
+        let guests = CURRENT.take().map_or_default(|current| current.guests);
         if !matches!(polled, Ok(Poll::Pending)) {
             *future = None;
         }

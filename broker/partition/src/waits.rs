@@ -249,7 +249,7 @@ impl Waits {
 struct VisibleBytes {
     visible: i64,
     /// Appends that are not visible yet: the offset after each, and its bytes.
-    pending: SmallVec<[(Offset, i64); 1]>,
+    pending: SmallVec<(Offset, i64), 1>,
     /// Bytes of merged appends, by the start offset from which they count as visible. Empty unless the limit was
     /// reached.
     merged: BTreeMap<Offset, i64>,

@@ -176,7 +176,7 @@ pub(crate) fn heartbeat_request(heartbeat: &Heartbeat) -> BrokerHeartbeatRequest
         wants_fence: heartbeat.wants_fence,
         wants_shutdown: heartbeat.wants_shutdown,
         leaderless_logs: heartbeat.leaderless_logs.iter().map(log).collect(),
-        load: heartbeat.load.as_ref().map(encode_load).unwrap_or_default(),
+        load: heartbeat.load.as_ref().map_or_default(encode_load),
     }
 }
 

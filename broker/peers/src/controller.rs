@@ -86,7 +86,7 @@ pub enum ControllerError {
 }
 
 fn newest(controller: Option<BrokerId>, epoch: ControllerEpoch) -> String {
-    controller.map(|broker| format!("; the controller of epoch {epoch} is broker {broker}")).unwrap_or_default()
+    controller.map_or_default(|broker| format!("; the controller of epoch {epoch} is broker {broker}"))
 }
 
 /// The state of the controller and of the quorum, as this node knows it.
@@ -178,7 +178,7 @@ struct QueueSlot(Arc<AtomicUsize>);
 impl QueueSlot {
     fn take(used: &Arc<AtomicUsize>, slots: usize) -> Option<Self> {
         let increment = |n: usize| (n < slots).then_some(n + 1);
-        used.fetch_update(Ordering::Relaxed, Ordering::Relaxed, increment).ok().map(|_| Self(Arc::clone(used)))
+        used.try_update(Ordering::Relaxed, Ordering::Relaxed, increment).ok().map(|_| Self(Arc::clone(used)))
     }
 }
 

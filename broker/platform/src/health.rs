@@ -187,7 +187,7 @@ impl Health {
             Phase::Serving => "serving",
             Phase::Stopping => "stopping",
         };
-        let waits_for = self.waits_for().map(|what| format!(",\"waitsFor\":\"{what}\"")).unwrap_or_default();
+        let waits_for = self.waits_for().map_or_default(|what| format!(",\"waitsFor\":\"{what}\""));
         format!(
             "{{\"phase\":\"{phase}\"{waits_for},\"logsRecovered\":{},\"logs\":{},\"bytesRecovered\":{},\"bytes\":{},\"secondsSinceProgress\":{}}}\n",
             self.logs_done.load(Ordering::Relaxed),

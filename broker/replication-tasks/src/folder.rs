@@ -631,7 +631,7 @@ impl ReplicaFolder {
     /// # Errors
     /// Fails if the file cannot be written or fsynced, for example because the volume is full.
     pub fn mark_clean_shutdown(&self, epoch: Option<BrokerEpoch>) -> Result<(), DiskError> {
-        let text = epoch.map(|epoch| format!("{CLEAN_SHUTDOWN_PREFIX}{epoch}}}")).unwrap_or_default();
+        let text = epoch.map_or_default(|epoch| format!("{CLEAN_SHUTDOWN_PREFIX}{epoch}}}"));
         write_file_durably(self.disk.as_ref(), &self.path.join(CLEAN_SHUTDOWN_FILE), text.as_bytes())
     }
 

@@ -63,7 +63,7 @@ impl Broker {
             is_probed: status.is_probed,
             store_error: status.store_error.unwrap_or_default().into(),
             conflict_id: conflict.map_or(0, |conflict| conflict.id),
-            conflict_reason: conflict.map(|conflict| conflict.reason.to_string()).unwrap_or_default().into(),
+            conflict_reason: conflict.map_or_default(|conflict| conflict.reason.to_string()).into(),
             problem_count: i32::try_from(status.problem_count).unwrap_or(i32::MAX),
             problems: status.problems.into_iter().map(Into::into).collect(),
         }

@@ -121,7 +121,7 @@ pub(crate) fn auto_create_topic(creator: &Arc<TopicCreator>, client: &Connection
     let name = name.to_owned();
     #[expect(clippy::disallowed_methods, reason = "a panic ends only this creation")]
     tokio::spawn(async move {
-        let create = create_topic(&creator, Some(&client).filter(|_| !account.is_common()), &name, -1, -1, Vec::new());
+        let create = create_topic(&creator, (!account.is_common()).then_some(&client), &name, -1, -1, Vec::new());
         if let Ok(Err((_, error))) = Box::pin(catch_panic(creator.audited(&client, &name, create))).await {
             log_refusal(&creator, &name, &error);
         }

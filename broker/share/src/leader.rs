@@ -202,7 +202,7 @@ impl<W> ShareLeader<W> {
     /// still count, since one of those may have ended the worker.
     pub fn responses_lost(&mut self, connection: u64, now: Now) {
         for owner in self.sessions.of_connection(connection) {
-            for (key, (first, last)) in self.sessions.unconfirmed(owner).map(std::mem::take).unwrap_or_default() {
+            for (key, (first, last)) in self.sessions.unconfirmed(owner).map_or_default(std::mem::take) {
                 self.change(&key, now, |partition| partition.release(owner, first, last, Attempt::Refunded));
             }
         }

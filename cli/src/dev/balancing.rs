@@ -121,7 +121,7 @@ impl Balancer {
         let round = plan_round(&self.kafka, &self.key, &input).await;
         // The step counts towards the daily bounds even if its request fails, since it may still take effect.
         self.status = round.status;
-        let message = self.status.message.as_ref().map(|message| format!(": {message}")).unwrap_or_default();
+        let message = self.status.message.as_ref().map_or_default(|message| format!(": {message}"));
         self.print_if_new(format!("balancing: {}{message}", self.status.reason));
         for planned in &round.step.moves {
             print(&format!("moving {}", planned.describe()));

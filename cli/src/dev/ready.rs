@@ -31,7 +31,7 @@ pub(super) fn announce(output: Output, ready: Ready<'_>) -> anyhow::Result<()> {
     let Ready { plan, cluster, temporary, files, control, reconciler, console, registry, proxy } = ready;
     let mut out = std::io::stdout().lock();
     let bootstrap = plan.bootstrap();
-    let users = reconciler.map(Reconciler::users).unwrap_or_default();
+    let users = reconciler.map_or_default(Reconciler::users);
     match output {
         Output::Json => {
             let line = serde_json::json!({

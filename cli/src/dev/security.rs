@@ -114,7 +114,7 @@ impl Security {
         if protocol == Plaintext {
             return Ok(security);
         }
-        let name = protocol.to_possible_value().map(|value| value.get_name().to_owned()).unwrap_or_default();
+        let name = protocol.to_possible_value().map_or_default(|value| value.get_name().to_owned());
         security.client.push(("security.protocol", name));
         if matches!(protocol, Ssl | SaslSsl) {
             let files = CertificateFiles::make(&security.folder, hosts)?;

@@ -46,7 +46,7 @@ impl Unpacker {
         ensure!(magic == *b"PK", "it is not a jar, zip or tar.gz file");
         if !has_extension(name, "jar") {
             let archive = ZipArchive::new(BufReader::new(&file))?;
-            let is_jar = archive.file_names().any(|name| has_extension(name, "class"));
+            let is_jar = archive.file_names().flatten().any(|name| has_extension(&name, "class"));
             if has_extension(name, "zip") || !is_jar {
                 return self.unpack_zip(archive, folder);
             }
@@ -80,7 +80,7 @@ impl Unpacker {
         for index in 0..archive.len() {
             let mut entry = archive.by_index(index)?;
             // Some tools for Windows write their own separator.
-            let name = entry.name().replace('\\', "/");
+            let name = entry.name()?.replace('\\', "/");
             // `S_IFMT` and `S_IFLNK`. Maven writes folders with all bits set.
             let kind = match entry.unix_mode().map(|mode| mode & 0o170_000) {
                 Some(0o120_000) => EntryKind::Other,

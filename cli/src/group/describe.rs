@@ -13,7 +13,7 @@ use crate::settings;
 pub(crate) fn text(group: &DescribedGroup) -> String {
     let (mut text, is_queue) = (heading(group), group.group_type == "share");
     if let Some(Jobs { waiting, locked, delayed, dead, removed, oldest_age_ms, .. }) = group.queue {
-        let oldest = oldest_age_ms.map(|ms| format!("; the oldest is {} old", format_duration(ms))).unwrap_or_default();
+        let oldest = oldest_age_ms.map_or_default(|ms| format!("; the oldest is {} old", format_duration(ms)));
         let _ = writeln!(text, "jobs: {waiting} waiting, {locked} locked, {delayed} delayed, {dead} dead{oldest}");
         if removed > 0 {
             let _ = writeln!(text, "unfinished jobs that retention or a trim has removed: {removed}");

@@ -198,10 +198,11 @@ impl Worker {
                 Err(AcknowledgeError::Failed(error)) if error.is_retriable() => {}
                 Err(error) => {
                     output::note(&format!("odradek: {}: cannot renew the lock: {error}", job.name));
-                    return std::future::pending().await;
+                    break;
                 }
             }
         }
+        std::future::pending().await
     }
 
     async fn acknowledge(&self, job: &Delivery, outcome: AcknowledgeType) -> Result<Duration, AcknowledgeError> {

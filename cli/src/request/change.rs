@@ -223,7 +223,7 @@ impl Change {
         if self.object.is_cluster() {
             return self.kubectl.command("status", name).flag("--watch").to_string();
         }
-        let namespace = self.kubectl.namespace().map(|name| format!(" --namespace {name}")).unwrap_or_default();
+        let namespace = self.kubectl.namespace().map_or_default(|name| format!(" --namespace {name}"));
         format!("kubectl describe {} {name}{namespace}", kind.resource())
     }
 

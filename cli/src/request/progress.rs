@@ -40,7 +40,7 @@ pub(super) fn of(change: &Change, requested: &Resource, resource: &Resource) -> 
     if let Some(stalled) = resource.condition("Stalled", "True") {
         // The operator restarts brokers although it refuses a field of the spec.
         let rollout = resource.status.rollout.as_ref().filter(|_| change.action == Action::Restart);
-        let rollout = rollout.map(|rollout| format!(" (rollout {})", rollout_text(rollout))).unwrap_or_default();
+        let rollout = rollout.map_or_default(|rollout| format!(" (rollout {})", rollout_text(rollout)));
         return Progress::Stopped(format!("it is stalled{rollout}: {}", describe(stalled)));
     }
     if let Some(paused) = resource.condition("Paused", "True") {

@@ -52,7 +52,7 @@ pub(super) fn write(page: &mut Page, summary: &Summary) {
         page.columns(cells, widths, [BOLD, colour, colour, PLAIN, PLAIN, BOLD]);
         if let Some((broker, blocked_by)) = row.blocked() {
             let subject = if row.brokers.len() > 1 { format!("broker {} ", broker.id) } else { String::new() };
-            let age = page.age(broker.blocked_since.as_deref()).map(|age| format!(" for {age}")).unwrap_or_default();
+            let age = page.age(broker.blocked_since.as_deref()).map_or_default(|age| format!(" for {age}"));
             page.line(broker_column + 2, &format!("{subject}blocked{age}: {blocked_by}"));
             page.remember(blocked_by);
         }

@@ -145,7 +145,7 @@ impl Page {
 
     /// The same in parentheses, to end a line with.
     pub(super) fn age_suffix(&self, since: Option<&str>) -> String {
-        self.age(since).map(|age| format!(" ({age})")).unwrap_or_default()
+        self.age(since).map_or_default(|age| format!(" ({age})"))
     }
 }
 

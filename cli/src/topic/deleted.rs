@@ -162,7 +162,7 @@ async fn wait_for_groups(client: &mut Client, id: HexId, timeout: Duration) -> R
 
 /// How to go on after a timeout. A relative time would name another moment when the command is repeated.
 fn describe_waiting(at_ms: Option<i64>) -> String {
-    let moment = at_ms.map(|at_ms| format!(" with --at {}", format_time(at_ms))).unwrap_or_default();
+    let moment = at_ms.map_or_default(|at_ms| format!(" with --at {}", format_time(at_ms)));
     format!(
         "repeat this command{moment} to wait longer. Once the restore has ended, the console's page Backup shows the offsets \
          of the groups"
@@ -216,7 +216,7 @@ fn restored_text(topic: &RestoredTopic) -> String {
         let _ = writeln!(text, "`odradek topic describe {}` shows the ends of all partitions.", topic.name);
     }
     if topic.recovery_point_ms.is_none() {
-        let deleted = topic.deleted_ms.map(|time_ms| format!(" at {}", time(time_ms))).unwrap_or_default();
+        let deleted = topic.deleted_ms.map_or_default(|time_ms| format!(" at {}", time(time_ms)));
         let _ = writeln!(
             text,
             "\nThe last records before the deletion{deleted} can be missing if the store failed, or if producers were still writing."
@@ -240,7 +240,7 @@ fn restored_text(topic: &RestoredTopic) -> String {
 }
 
 fn groups_text(found: &RestoredGroups) -> String {
-    let moment = found.recovery_point_ms.map(|time_ms| format!(" at {}", time(time_ms))).unwrap_or_default();
+    let moment = found.recovery_point_ms.map_or_default(|time_ms| format!(" at {}", time(time_ms)));
     let mut text = String::from("\n");
     if !found.groups.is_empty() {
         let rows = found.groups.iter().map(|row| {

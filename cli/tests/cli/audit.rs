@@ -240,7 +240,7 @@ fn a_token_does_not_borrow_the_permissions_of_the_same_persons_other_token() {
     let mut receipt = Value::Null;
     wait_until("a job", || {
         let (_, mut jobs) = team.call("POST /api/v1/queues/jobs/receive", &json!({"topic": "public"})).unwrap();
-        receipt = jobs.pointer_mut("/records/0/receipt").map(Value::take).unwrap_or_default();
+        receipt = jobs.pointer_mut("/records/0/receipt").map_or_default(Value::take);
         receipt.is_string()
     });
     let accept = json!({"accept": [receipt]});

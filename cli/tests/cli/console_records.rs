@@ -69,7 +69,7 @@ impl Console {
         let quoted = |text: &str| text.split('"').next().unwrap().replace("&amp;", "&");
         let mut rows: Vec<_> = page.split("data-record=\"").skip(1).map(quoted).collect();
         let link = page.split_once("id=\"records-next\"").unwrap().1.split_once('>').unwrap().0;
-        rows.extend(link.split_once("href=\"").map(|(_, url)| self.rows(&quoted(url))).unwrap_or_default());
+        rows.extend(link.split_once("href=\"").map_or_default(|(_, url)| self.rows(&quoted(url))));
         rows
     }
 }

@@ -223,7 +223,10 @@ fn a_proxy_gets_its_password_and_the_server_needs_a_trusted_certificate() {
     let identity = ca.sign("files", &["files.example"], Validity::Always).unwrap();
     let chain = vec![CertificateDer::from_pem_slice(identity.certificate.as_bytes()).unwrap()];
     let key = PrivateKeyDer::from_pem_slice(identity.key.as_bytes()).unwrap();
-    let config = Arc::new(rustls::ServerConfig::builder().with_no_client_auth().with_single_cert(chain, key).unwrap());
+    let builder = rustls::ServerConfig::builder_with_provider(Arc::new(rustls::crypto::aws_lc_rs::default_provider()))
+        .with_safe_default_protocol_versions()
+        .unwrap();
+    let config = Arc::new(builder.with_no_client_auth().with_single_cert(chain, key).unwrap());
     let proxy = serve(move |request, stream| {
         // The names of headers are case-insensitive.
         assert_has(

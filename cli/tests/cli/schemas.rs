@@ -110,7 +110,7 @@ fn each_format_is_encoded_as_confluent_does_and_decoded() {
     let long = LARGE.replace("secret", &"x".repeat(200_000));
     dev.ok_with(&words("produce avro --value-schema 1 --empty-as-null"), format!("\n{long}").as_bytes());
     let values: Vec<_> = dev.records("avro", &[]).iter().map(|record| record["value"].clone()).collect();
-    assert!(json!(values) == json!([SMALL, SMALL, null, long]));
+    assert_eq!(json!(values), json!([SMALL, SMALL, null, long]));
 
     let decoded = dev.ok(&words("consume avro -e -n 1 -o json"));
     let copy = dev.run_with(&words("produce avro --input json"), decoded.as_bytes());

@@ -43,7 +43,7 @@ pub async fn broker_loggers(client: &mut Client, broker: i32) -> Result<Vec<Brok
     let loggers = described.into_iter().map(|logger| BrokerLogger {
         broker,
         name: logger.name.into(),
-        level: logger.value.map(String::from).unwrap_or_default(),
+        level: logger.value.map_or_default(String::from),
         note: logger.documentation.map(String::from).filter(|note| !note.is_empty()),
     });
     let mut loggers: Vec<_> = loggers.collect();
@@ -61,7 +61,7 @@ pub async fn change_log_levels(client: &mut Client, brokers: &[i32], change: &Lo
     for &broker in brokers {
         let values = match change {
             LogLevelChange::Set { logger, level, duration_ms } => {
-                let duration = duration_ms.map(|duration_ms| format!(" for {duration_ms}ms")).unwrap_or_default();
+                let duration = duration_ms.map_or_default(|duration_ms| format!(" for {duration_ms}ms"));
                 vec![(logger.clone(), Some(level.to_uppercase() + &duration))]
             }
             LogLevelChange::Reset { logger: Some(logger) } => vec![reset(logger.clone())],

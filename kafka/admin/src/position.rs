@@ -72,7 +72,7 @@ fn parse_at(text: &str, now_ms: i64) -> Result<Position, String> {
     if let Some(time) = duration_ms(text) {
         return Ok(Position::Time(now_ms.saturating_sub(time)));
     }
-    let without_zone = || text.parse::<DateTime>().ok()?.to_zoned(TimeZone::UTC).ok();
+    let without_zone = || text.parse::<DateTime>().ok()?.to_zoned_datetime(TimeZone::UTC).ok();
     let time = text.parse::<Timestamp>().ok().or_else(|| Some(without_zone()?.timestamp()));
     time.map(|time| Position::Time(time.as_millisecond())).ok_or_else(|| {
         "expected beginning, end, an offset, -N, a time such as 2026-08-01T12:00:00Z, or a duration such as 15m"

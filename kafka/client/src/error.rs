@@ -62,7 +62,7 @@ pub enum Error {
     #[error("the brokers do not support {}", api.name())]
     Unsupported { api: ApiKey },
     /// The broker returned an error.
-    #[error("{subject}: {}{}", message.as_deref().map(|text| format!("{text} ")).unwrap_or_default(), name_of(*code))]
+    #[error("{subject}: {}{}", message.as_deref().map_or_default(|text| format!("{text} ")), name_of(*code))]
     Refused {
         /// What the request was about.
         subject: Subject,

@@ -171,7 +171,7 @@ impl TokenEndpoint {
         // Only the code: the description of some providers repeats the secret.
         let is_code = |code: &&str| code.len() <= 64 && code.bytes().all(|b| b.is_ascii_alphabetic() || b == b'_');
         let code = body["error"].as_str().filter(is_code);
-        let suffix = code.map(|code| format!(" ({code})")).unwrap_or_default();
+        let suffix = code.map_or_default(|code| format!(" ({code})"));
         let reason = format!("{} responded with {status}{suffix}", printable(&self.url));
         let is_permanent = matches!(status, StatusCode::BAD_REQUEST | StatusCode::UNAUTHORIZED);
         Err(EndpointError { error: TokenError { reason, is_permanent }, code: code.map(str::to_owned) })

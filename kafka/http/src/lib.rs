@@ -288,7 +288,7 @@ impl HttpClient {
         if uri.path().split('/').any(is_dots) {
             return Err("the path must not contain the segment `.` or `..`".to_owned());
         }
-        let query = uri.query().map(|query| format!("?{query}")).unwrap_or_default();
+        let query = uri.query().map_or_default(|query| format!("?{query}"));
         let url = Url::parse(&(printable(uri).replace('\\', "%5C") + &query)).map_err(|error| error.to_string())?;
         // Escaping can make the URL longer than hyper allows.
         url.as_str().parse::<Uri>().map_err(|error| error.to_string())?;
@@ -303,7 +303,7 @@ impl HttpClient {
     fn error(&self, uri: &Uri, reason: String, was_sent: bool) -> HttpError {
         let url = printable(uri);
         let proxy = Url::parse(&url).ok().and_then(|url| self.proxies.server_for(&url).ok()?);
-        let route = proxy.map(|proxy| format!(" through the proxy {proxy}")).unwrap_or_default();
+        let route = proxy.map_or_default(|proxy| format!(" through the proxy {proxy}"));
         HttpError { target: url + &route, reason, was_sent }
     }
 }

@@ -45,7 +45,7 @@ async fn connections_are_reused_and_only_safe_requests_are_repeated() {
     let (listener, address) = listen().await;
     // Each connection gets two responses with its number, and is closed after its third request.
     tokio::spawn(async move {
-        for number in 0.. {
+        for number in 0..u32::MAX {
             let mut stream = BufReader::new(listener.accept().await.unwrap().0);
             tokio::spawn(async move {
                 for _ in 0..2 {

@@ -44,7 +44,7 @@ pub enum KafkaError {
         reason: String,
     },
     /// The broker returned an error.
-    #[error("the broker returned {code}{}", message.as_deref().map(|text| format!(": {text}")).unwrap_or_default())]
+    #[error("the broker returned {code}{}", message.as_deref().map_or_default(|text| format!(": {text}")))]
     Refused {
         /// Kafka's name for the error, or the HTTP status.
         code: String,

@@ -360,7 +360,7 @@ async fn write_status(
     if !resource_writes::write_status_if(precondition, cluster, &status, &context.client).await? {
         return Ok(StatusWrite::Conflict);
     }
-    let previous = cluster.status.as_ref().map(|status| status.conditions.as_slice()).unwrap_or_default();
+    let previous = cluster.status.as_ref().map_or_default(|status| status.conditions.as_slice());
     let was_available = conditions::find(previous, "Available").is_some_and(|condition| condition.status == "True");
     for condition in conditions::changed(previous, &status.conditions) {
         let Some(type_) = event_type(condition, was_available) else { continue };

@@ -205,11 +205,7 @@ impl Restarter<'_> {
                 message: format!(
                     "the PodDisruptionBudget does not allow evicting pod {name}: another broker pod is not ready, or \
                      was evicted a moment ago{}",
-                    self.valid
-                        .omitted
-                        .former_budget(&self.valid.name)
-                        .map(|note| format!("; {note}"))
-                        .unwrap_or_default()
+                    self.valid.omitted.former_budget(&self.valid.name).map_or_default(|note| format!("; {note}"))
                 ),
                 stalled: false,
             }),

@@ -310,7 +310,7 @@ impl Connection {
             .uri(format!("https://{}{path}", self.worker.address))
             .header(header::HOST, &self.worker.host)
             .header(header::CONTENT_TYPE, "application/json")
-            .body(body.map(|body| Bytes::from(body.to_string())).unwrap_or_default())
+            .body(body.map_or_default(|body| Bytes::from(body.to_string())))
             .map_err(|error| error.to_string())?;
         let response = self.client.start(request, is_repeatable).await.map_err(|error| error.reason().to_owned())?;
         let code = response.status();

@@ -194,7 +194,7 @@ impl Caller {
 
     /// The sorted groups of the caller's token. Two callers of one account have the same permissions only if these are equal.
     pub fn groups(&self) -> Vec<String> {
-        self.sasl().and_then(Sasl::identity).map(|identity| identity.groups).unwrap_or_default()
+        self.sasl().and_then(Sasl::identity).map_or_default(|identity| identity.groups)
     }
 
     /// The name for the header of a page. `None` in a service without login.
@@ -251,9 +251,9 @@ impl<S: Send + Sync> FromRequestParts<S> for Caller {
     type Rejection = StatusCode;
 
     /// Only routes behind the login have a caller.
-    async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, StatusCode> {
-        let (caller, peer) =
-            parts.extensions.get::<Self>().zip(parts.extensions.get::<Peer>()).ok_or(StatusCode::UNAUTHORIZED)?;
-        Ok(Self { limit_key: peer.limit_key(), ..caller.clone() })
+    fn from_request_parts(parts: &mut Parts, _: &S) -> impl Future<Output = Result<Self, StatusCode>> {
+        let found = parts.extensions.get::<Self>().zip(parts.extensions.get::<Peer>());
+        let caller = found.map(|(caller, peer)| Self { limit_key: peer.limit_key(), ..caller.clone() });
+        std::future::ready(caller.ok_or(StatusCode::UNAUTHORIZED))
     }
 }

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 //! The page of the backup: its recovery point, its history, the deleted topics, and the latest restore of a topic.
 use axum::extract::State;
-use maud::{Markup, Render, html};
+use maud::{Html, ToHtml, html};
 use odradek_admin::Command;
 use odradek_admin::acl::Operation as Right;
 use odradek_admin::backup::{self, BackupStatus, TopicRestore};
@@ -48,7 +48,7 @@ async fn page(State(console): State<Console>, caller: Caller) -> Result<Page, Pr
     }))
 }
 
-fn content(found: &BackupStatus, may_change: bool) -> Markup {
+fn content(found: &BackupStatus, may_change: bool) -> Html {
     if found.has_store == Some(false) {
         return empty_state("This cluster has no backup", message(NO_STORE));
     }
@@ -68,7 +68,7 @@ fn content(found: &BackupStatus, may_change: bool) -> Markup {
 }
 
 /// The recovery point and the unprotected topics, which the start page shows too.
-pub(crate) fn summary(backup: Option<&Backup>) -> Markup {
+pub(crate) fn summary(backup: Option<&Backup>) -> Html {
     let Some(backup) = backup else {
         return notice(
             Tone::Warning,
@@ -80,21 +80,21 @@ pub(crate) fn summary(backup: Option<&Backup>) -> Markup {
         None => status(if backup.enabled { Tone::Warning } else { Tone::Neutral }, "unknown"),
     };
     let state = if backup.enabled { "enabled" } else { "off, except for tiered topics" };
-    let mut entries = vec![("State", state.render()), ("Recovery point", recovery_point)];
-    entries.extend(backup.lagging.as_ref().map(|lagging| ("Held back by", lagging.render())));
-    entries.push(("Unprotected topics", backup.unprotected_summary().render()));
+    let mut entries = vec![("State", state.to_html()), ("Recovery point", recovery_point)];
+    entries.extend(backup.lagging.as_ref().map(|lagging| ("Held back by", lagging.to_html())));
+    entries.push(("Unprotected topics", backup.unprotected_summary().to_html()));
     facts(entries)
 }
 
-fn history(history: BackupHistory) -> Markup {
+fn history(history: BackupHistory) -> Html {
     let unknown = || html! { span.muted { "not known yet" } };
     let cost =
         |bytes: i64| html! { "about " (format::bytes(bytes)) " " span.muted { "(stored only for the history)" } };
     html! {
         (facts([
-            ("Length", history.length_summary().render()),
+            ("Length", history.length_summary().to_html()),
             ("Oldest moment", history.oldest_point_ms.map_or_else(unknown, time)),
-            ("Snapshots", format::number(history.snapshots).render()),
+            ("Snapshots", format::number(history.snapshots).to_html()),
             ("Cost", history.bytes.map_or_else(unknown, cost)),
         ]))
         p {
@@ -104,7 +104,7 @@ fn history(history: BackupHistory) -> Markup {
     }
 }
 
-fn deleted_topics(deleted: &DeletedTopics, may_change: bool) -> Markup {
+fn deleted_topics(deleted: &DeletedTopics, may_change: bool) -> Html {
     if deleted.count == 0 {
         return empty_state("No deleted topics", "A deleted topic appears here while the bucket keeps its records.");
     }
@@ -114,8 +114,8 @@ fn deleted_topics(deleted: &DeletedTopics, may_change: bool) -> Markup {
         let label = |verb| format!("{verb} {} with id {id}", topic.name);
         [
             html! { bdi { (topic.name) } div.muted.mono { (id) } },
-            format::number(topic.partitions).render(),
-            format::bytes(topic.bytes).render(),
+            format::number(topic.partitions).to_html(),
+            format::bytes(topic.bytes).to_html(),
             time(topic.deleted_ms),
             time(topic.expires_ms),
             html! {
@@ -142,7 +142,7 @@ fn deleted_topics(deleted: &DeletedTopics, may_change: bool) -> Markup {
     }
 }
 
-fn latest_restore(restore: &TopicRestore) -> Markup {
+fn latest_restore(restore: &TopicRestore) -> Html {
     let TopicRestore { done, total, .. } = *restore;
     let is_done = restore.stage == "Done";
     let state = match restore.stage.as_str() {
@@ -177,7 +177,7 @@ fn latest_restore(restore: &TopicRestore) -> Markup {
         entries.extend(restore.retention_notice.as_ref().map(|notice| ("Retention", message(notice))));
         entries.extend(restore.group_offsets.as_ref().map(|found| ("Offsets of groups", group_offsets(found))));
         entries
-            .push(("Next step", "Check the offsets of the topic's groups before you start their consumers.".render()));
+            .push(("Next step", "Check the offsets of the topic's groups before you start their consumers.".to_html()));
     }
     if !restore.losses.is_empty() {
         entries.push(("Losses include", html! { @for loss in &restore.losses { p { (loss) } } }));
@@ -185,7 +185,7 @@ fn latest_restore(restore: &TopicRestore) -> Markup {
     facts(entries)
 }
 
-fn group_offsets(found: &RestoredGroups) -> Markup {
+fn group_offsets(found: &RestoredGroups) -> Html {
     html! {
         @if let Some(time_ms) = found.recovery_point_ms.filter(|_| !found.groups.is_empty()) {
             p { "These commands commit the offsets that the groups had at " (time(time_ms)) ":" }
@@ -221,14 +221,16 @@ mod tests {
 
     #[test]
     fn an_unreported_backup_looks_neither_complete_nor_absent() {
-        let text = content(&BackupStatus::default(), true).0;
+        let text = content(&BackupStatus::default(), true).into_string();
         assert!(text.contains("unknown"), "{text}");
         assert!(
             ["Unprotected", "No deleted topics", "no backup", "no history"].iter().all(|it| !text.contains(it)),
             "{text}"
         );
         assert!(
-            content(&BackupStatus { has_store: Some(false), ..BackupStatus::default() }, true).0.contains("no backup")
+            content(&BackupStatus { has_store: Some(false), ..BackupStatus::default() }, true)
+                .into_string()
+                .contains("no backup")
         );
     }
 
@@ -258,13 +260,13 @@ mod tests {
             latest_restore: Some(TopicRestore { problem: Some(hostile()), losses: vec![hostile()], ..restore("Done") }),
             missing: Vec::new(),
         };
-        let text = content(&found, false).0;
+        let text = content(&found, false).into_string();
         assert_eq!(text.matches("&quot;&gt;&lt;script&gt;").count(), 6, "{text}");
         for expected in [">1 d<", "1970-01-01 00:00:01 UTC", "1,288", "about 1.5 KiB", "leaves out 2 deleted topics"] {
             assert!(text.contains(expected), "{expected}: {text}");
         }
         assert!(!text.contains("/backup/purge"), "{text}");
-        let text = content(&found, true).0;
+        let text = content(&found, true).into_string();
         let url = format!("/backup/purge?name=%22%3E%3Cscript%3E&amp;id={}", HexId(7));
         assert!(text.contains(&url) && !text.contains("<script"), "{text}");
     }
@@ -280,9 +282,9 @@ mod tests {
             (TopicRestore { losses: vec![reason()], ..restore("Done") }, "with losses"),
             (TopicRestore { name: None, ..restore("Done") }, "losses are hidden"),
         ] {
-            let text = latest_restore(&restore).0;
+            let text = latest_restore(&restore).into_string();
             assert!(text.contains(expected) && !text.contains("status good"), "{text}");
         }
-        assert!(latest_restore(&restore("Done")).0.contains("status good"));
+        assert!(latest_restore(&restore("Done")).into_string().contains("status good"));
     }
 }

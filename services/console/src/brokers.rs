@@ -2,7 +2,7 @@
 //! The list of brokers, the pages of a single broker, and the table of replicas that are being moved.
 use axum::Extension;
 use axum::extract::{Path, Query, State};
-use maud::{Markup, Render, html};
+use maud::{Html, ToHtml, html};
 use odradek_admin::log_level::{BrokerLogger, broker_loggers};
 use odradek_admin::overview::{
     Broker, BrokerDetails, BrokerState, BrokerTopic, Findings, MovingPartition, Survey, Volume,
@@ -115,8 +115,8 @@ async fn broker_page(
         (figures([
             ("State", state(broker.state)),
             ("Zone", optional(broker.zone.as_ref())),
-            ("Leaders", format::number(broker.leaders).render()),
-            ("Replicas", format::number(broker.replicas).render()),
+            ("Leaders", format::number(broker.leaders).to_html()),
+            ("Replicas", format::number(broker.replicas).to_html()),
             ("Size", optional(bytes.map(format::bytes))),
             ("Records/s", optional(broker.records_per_second.map(format::rate))),
         ]))
@@ -161,7 +161,7 @@ async fn loggers_page(caller: Caller, Path(id): Path<i32>) -> Page {
 
 fn loggers_table(loggers: &[BrokerLogger]) -> Table<'static> {
     let row = |logger: &BrokerLogger| {
-        [html! { span.mono { (logger.name) } }, logger.level.render(), optional(logger.note.as_ref())]
+        [html! { span.mono { (logger.name) } }, logger.level.to_html(), optional(logger.note.as_ref())]
     };
     Table::new("Loggers", [Column::long("Logger"), Column::text("Level"), Column::long("Note")])
         .rows(loggers.iter().map(row))
@@ -172,7 +172,7 @@ fn page(id: i32) -> Page {
 }
 
 /// `current` is the end of the current tab's path.
-fn tabs(id: i32, current: &str) -> Markup {
+fn tabs(id: i32, current: &str) -> Html {
     const TABS: [(&str, &str); 3] = [("", "Replicas"), ("/settings", "Settings"), ("/loggers", "Log levels")];
     html! {
         nav.tabs aria-label="Broker" {
@@ -183,7 +183,7 @@ fn tabs(id: i32, current: &str) -> Markup {
     }
 }
 
-fn state(state: BrokerState) -> Markup {
+fn state(state: BrokerState) -> Html {
     match state {
         BrokerState::Up => status(Tone::Good, "Up"),
         BrokerState::Unreachable => status(Tone::Warning, "No response"),
@@ -192,7 +192,7 @@ fn state(state: BrokerState) -> Markup {
 }
 
 /// The brokers, ordered by zone. `controller` is the id of the active controller, if it is known.
-pub(crate) fn table(brokers: &[Broker], controller: Option<i64>) -> Markup {
+pub(crate) fn table(brokers: &[Broker], controller: Option<i64>) -> Html {
     let mut brokers: Vec<&Broker> = brokers.iter().collect();
     brokers.sort_by_key(|broker| (broker.zone.is_none(), broker.zone.as_deref(), broker.id));
     let has_zones = brokers.iter().any(|broker| broker.zone.is_some());
@@ -210,18 +210,18 @@ pub(crate) fn table(brokers: &[Broker], controller: Option<i64>) -> Markup {
         cells.extend(has_zones.then(|| optional(broker.zone.as_ref())));
         cells.extend([
             optional(broker.address.as_ref().map(|address| html! { span.mono.muted { (address) } })),
-            format::number(broker.leaders).render(),
-            format::number(broker.replicas).render(),
+            format::number(broker.leaders).to_html(),
+            format::number(broker.replicas).to_html(),
             optional(broker.records_per_second.map(format::rate)),
             optional(broker.volumes.iter().max_by_key(|volume| (volume.failed, volume.used_percent())).map(usage)),
         ]);
         cells
     });
-    Table::new("Brokers", columns).rows(rows).render()
+    Table::new("Brokers", columns).rows(rows).to_html()
 }
 
 /// A bar that repeats a percentage beside it.
-fn bar(percent: i64, is_alarming: bool) -> Markup {
+fn bar(percent: i64, is_alarming: bool) -> Html {
     html! {
         svg.bar.warning[is_alarming] viewBox="0 0 100 1" preserveAspectRatio="none" aria-hidden="true" {
             rect width=(percent) height="1" {}
@@ -229,7 +229,7 @@ fn bar(percent: i64, is_alarming: bool) -> Markup {
     }
 }
 
-fn usage(volume: &Volume) -> Markup {
+fn usage(volume: &Volume) -> Html {
     if volume.failed {
         return status(Tone::Bad, "Failed");
     }
@@ -242,7 +242,7 @@ fn usage(volume: &Volume) -> Markup {
 }
 
 /// The section about replicas that are damaged, refuse a truncation or make no progress; nothing if there are none.
-fn affected_replicas(findings: &Findings) -> Markup {
+fn affected_replicas(findings: &Findings) -> Html {
     const TITLE: &str = "Replicas that need attention";
     let kinds = [
         (&findings.refusing_truncation, status(Tone::Bad, "Refuses a truncation")),
@@ -252,13 +252,13 @@ fn affected_replicas(findings: &Findings) -> Markup {
     ];
     let count: usize = kinds.iter().map(|(replicas, _)| replicas.count).sum();
     if count == 0 {
-        return Markup::default();
+        return Html::default();
     }
     let mut rows = Vec::new();
     for (replicas, state) in &kinds {
         rows.extend(replicas.first.iter().map(|replica| {
             let name = format!("{}-{}", replica.topic, replica.partition);
-            [link(&urls::topic_page(&replica.topic, "partitions"), &name), state.clone(), replica.detail.render()]
+            [link(&urls::topic_page(&replica.topic, "partitions"), &name), state.clone(), replica.detail.to_html()]
         }));
     }
     let listed = rows.len();
@@ -271,14 +271,14 @@ fn affected_replicas(findings: &Findings) -> Markup {
 }
 
 /// The section about directories that are set aside; nothing if there are none.
-fn set_aside(findings: &Findings) -> Markup {
+fn set_aside(findings: &Findings) -> Html {
     const TITLE: &str = "Directories that are set aside";
     let directories = &findings.set_aside;
     if directories.count == 0 {
-        return Markup::default();
+        return Html::default();
     }
     let rows =
-        directories.largest.iter().map(|one| [html! { span.mono { (one.name) } }, format::bytes(one.bytes).render()]);
+        directories.largest.iter().map(|one| [html! { span.mono { (one.name) } }, format::bytes(one.bytes).to_html()]);
     let content = html! {
         (Table::new(TITLE, [Column::long("Directory"), Column::number("Size")]).rows(rows))
         p.muted {
@@ -309,29 +309,26 @@ fn topics_table(topics: &[BrokerTopic]) -> Table<'static> {
                 0 => status(Tone::Good, "In sync"),
                 count => status(Tone::Warning, format!("{} not in sync", format::number(count))),
             },
-            format::number(topic.leaders).render(),
-            format::number(topic.replicas).render(),
+            format::number(topic.leaders).to_html(),
+            format::number(topic.replicas).to_html(),
             optional(topic.bytes.map(format::bytes)),
         ]
     }))
 }
 
 /// The section about replicas that move; nothing if none does.
-pub(crate) fn moves(moves: &[MovingPartition]) -> Markup {
+pub(crate) fn moves(moves: &[MovingPartition]) -> Html {
     moves_with_action(moves, |_| None)
 }
 
 /// As [`moves`], with a link in each row for which `action` has one.
-pub(crate) fn moves_with_action(
-    moves: &[MovingPartition],
-    action: impl Fn(&MovingPartition) -> Option<Markup>,
-) -> Markup {
+pub(crate) fn moves_with_action(moves: &[MovingPartition], action: impl Fn(&MovingPartition) -> Option<Html>) -> Html {
     if moves.is_empty() {
-        return Markup::default();
+        return Html::default();
     }
     let brokers = |ids: Vec<i32>| {
         let links = html! { @for id in &ids { div { (link(&urls::broker(id), &format!("Broker {id}"))) } } };
-        optional(Some(links).filter(|_| !ids.is_empty()))
+        optional((!ids.is_empty()).then_some(links))
     };
     let mut columns = vec![Column::long("Partition"), Column::text("From"), Column::text("To"), Column::long("Copied")];
     columns.extend(["Left", "Time left"].map(Column::number));

@@ -3,7 +3,7 @@
 //! so they keep their size. A sentence and a table have the same information as text.
 use std::fmt::Write as _;
 
-use maud::{Markup, Render, html};
+use maud::{Html, ToHtml, html};
 
 use crate::format;
 use crate::history::Curve;
@@ -123,11 +123,11 @@ impl Chart<'_> {
     }
 }
 
-impl Render for Chart<'_> {
-    fn render(&self) -> Markup {
+impl ToHtml for Chart<'_> {
+    fn append_html_to(&self, output: &mut maud::Output) {
         let top = self.unit.axis_top(self.curve.points.iter().map(|(_, value)| *value).fold(0.0, f64::max));
         let (line, area) = self.paths(top);
-        html! {
+        output.push(html! {
             figure.chart id=(self.id) {
                 figcaption { (self.title) span.readout {} }
                 div.plot role="img" aria-label=(self.description()) {
@@ -147,11 +147,11 @@ impl Render for Chart<'_> {
                     details id={ (self.id) "-values" } { summary { "Values" } (self.table()) }
                 }
             }
-        }
+        });
     }
 }
 
-fn local_clock(unix_ms: i64) -> Markup {
+fn local_clock(unix_ms: i64) -> Html {
     html! { time datetime=[format::rfc3339(unix_ms)] data-form="clock" { (clock(unix_ms)) " UTC" } }
 }
 
@@ -191,12 +191,12 @@ mod tests {
             chart.description(),
             "Lag in the last 10 min: from 3 at 00:00 UTC to 7 at 00:10 UTC. The highest value is 1,204 at 00:02 UTC."
         );
-        assert_eq!(chart.table().render().0.matches("scope=\"row\"").count(), 3);
+        assert_eq!(chart.table().to_html().into_string().matches("scope=\"row\"").count(), 3);
     }
 
     #[test]
     fn a_chart_without_values_says_so() {
-        let text = chart(&[]).render().0;
+        let text = chart(&[]).to_html().into_string();
         assert!(text.contains("Lag: no values in the last 10 min.") && !text.contains("NaN"), "{text}");
     }
 }

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 //! The list of connected clients, and the libraries that they use.
 use axum::extract::Query;
-use maud::{Markup, Render, html};
+use maud::{Html, ToHtml, html};
 use odradek_admin::overview::{ClientLibrary, ClientList, ConnectedClient, Survey};
 use schemars::JsonSchema;
 use serde::Deserialize;
@@ -84,7 +84,7 @@ fn url(search: &str, slowest: bool) -> String {
     urls::with_query("/clients", &[("q", search), ("slowest", if slowest { "true" } else { "" })])
 }
 
-fn table(clients: &[ConnectedClient]) -> Markup {
+fn table(clients: &[ConnectedClient]) -> Html {
     let names = ["Client", "Account", "Library"].map(Column::long);
     let numbers = ["Produce latency", "Fetch latency", "Records/s", "Errors/s", "Retries/s", "Lag"].map(Column::number);
     let rows = clients.iter().map(|client| {
@@ -104,10 +104,10 @@ fn table(clients: &[ConnectedClient]) -> Markup {
             optional(figures.max_lag.map(|lag| format::number(lag.round()))),
         ]
     });
-    Table::new("Clients", names.into_iter().chain(numbers)).rows(rows).render()
+    Table::new("Clients", names.into_iter().chain(numbers)).rows(rows).to_html()
 }
 
-fn latency(average: Option<f64>, longest: Option<f64>) -> Markup {
+fn latency(average: Option<f64>, longest: Option<f64>) -> Html {
     html! {
         (optional(average.map(|average| format::rate(average) + " ms")))
         @if let Some(longest) = longest { div.muted { "max " (format::rate(longest)) } }
@@ -115,16 +115,16 @@ fn latency(average: Option<f64>, longest: Option<f64>) -> Markup {
 }
 
 /// A link to the clients with this version of a library.
-fn library(name: Option<&str>, version: Option<&str>) -> Markup {
+fn library(name: Option<&str>, version: Option<&str>) -> Html {
     let Some(name) = name else { return html! { span.muted { "not reported" } } };
     let words = [name, version.unwrap_or_default()].join(" ");
     link(&url(&words, false), &words)
 }
 
-fn libraries(all: &[ClientLibrary]) -> Markup {
+fn libraries(all: &[ClientLibrary]) -> Html {
     let shown = all.iter().take(SHOWN_LIBRARIES);
     let rows =
-        shown.map(|one| [library(one.name.as_deref(), one.version.as_deref()), format::number(one.clients).render()]);
+        shown.map(|one| [library(one.name.as_deref(), one.version.as_deref()), format::number(one.clients).to_html()]);
     let table = Table::new("Libraries", [Column::long("Library"), Column::number("Clients")]).rows(rows);
     html! {
         (table)

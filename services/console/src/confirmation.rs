@@ -6,7 +6,7 @@
 use std::collections::VecDeque;
 
 use axum::response::{IntoResponse, Redirect, Response};
-use maud::Markup;
+use maud::Html;
 use parking_lot::Mutex;
 
 /// Messages that wait for their page. A browser follows the redirect at once; only those of scripts remain.
@@ -18,7 +18,7 @@ pub(crate) struct Confirmation {
     /// The next page.
     pub(crate) url: String,
     /// What was changed, and how it can be undone.
-    pub(crate) content: Markup,
+    pub(crate) content: Html,
 }
 
 impl IntoResponse for Confirmation {
@@ -33,7 +33,7 @@ impl IntoResponse for Confirmation {
 struct Message {
     key: String,
     account: Option<String>,
-    content: Markup,
+    content: Html,
 }
 
 /// The messages that wait, each with a random key, which the browser has in a cookie.
@@ -43,7 +43,7 @@ pub(crate) struct Waiting(Mutex<VecDeque<Message>>);
 impl Waiting {
     /// Returns the key. `None` if the system has no random numbers. A full list drops the oldest message of the
     /// account with the most messages.
-    pub(crate) fn insert(&self, account: Option<String>, content: Markup) -> Option<String> {
+    pub(crate) fn insert(&self, account: Option<String>, content: Html) -> Option<String> {
         let key = format!("{:016x}{:016x}", getrandom::u64().ok()?, getrandom::u64().ok()?);
         let mut waiting = self.0.lock();
         if waiting.len() == MAX_WAITING {
@@ -55,7 +55,7 @@ impl Waiting {
         Some(key)
     }
 
-    pub(crate) fn take(&self, key: &str) -> Option<Markup> {
+    pub(crate) fn take(&self, key: &str) -> Option<Html> {
         let mut waiting = self.0.lock();
         let index = waiting.iter().position(|message| message.key == key)?;
         waiting.remove(index).map(|message| message.content)

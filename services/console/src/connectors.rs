@@ -2,7 +2,7 @@
 //! Shows the `Connector` resources and their states. Kafka defines no ACLs for connectors, so the visitor's permissions
 //! on the cluster decide what is shown.
 use axum::extract::{Path, Query, State};
-use maud::{Markup, html};
+use maud::{Html, html};
 use odradek_admin::Command;
 use odradek_admin::acl::Operation as Right;
 use odradek_admin::overview::Survey;
@@ -132,7 +132,7 @@ async fn connector_page(
     Ok(Page::new(Section::Connectors, name).crumb("Connectors", "/connectors").body(body))
 }
 
-fn readiness(connector: &ConnectorSummary) -> Markup {
+fn readiness(connector: &ConnectorSummary) -> Html {
     let mut states = connector.state.iter().chain(connector.tasks.iter().map(|task| &task.state));
     if connector.ready {
         return status(Tone::Good, "Ready");
@@ -140,6 +140,6 @@ fn readiness(connector: &ConnectorSummary) -> Markup {
     status(if states.any(|state| state == "Failed") { Tone::Bad } else { Tone::Warning }, &connector.reason)
 }
 
-fn text(value: Option<&str>) -> Markup {
+fn text(value: Option<&str>) -> Html {
     html! { bdi { (value.unwrap_or("–")) } }
 }

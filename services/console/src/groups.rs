@@ -5,7 +5,7 @@ mod queue;
 
 use axum::Extension;
 use axum::extract::{Path, Query};
-use maud::{Markup, Render, html};
+use maud::{Html, ToHtml, html};
 use odradek_admin::overview::{Group, GroupList, Severity, Survey, Verdict};
 use odradek_admin::topic_name;
 use schemars::JsonSchema;
@@ -132,7 +132,7 @@ fn tone(verdict: &Verdict) -> Tone {
 }
 
 /// One page of groups.
-fn table(groups: &[Group], page: Option<usize>, url: &str, has_topics: bool) -> Markup {
+fn table(groups: &[Group], page: Option<usize>, url: &str, has_topics: bool) -> Html {
     let paging = Paging::new(page, PAGE_GROUPS, groups.len());
     let mut columns = vec![Column::long("Group"), Column::long("Progress")];
     columns.extend(["Lag in time", "Lag in records", "Members"].map(Column::number));
@@ -145,15 +145,15 @@ fn table(groups: &[Group], page: Option<usize>, url: &str, has_topics: bool) -> 
             lag_time(group.lag_time),
             lag_records(group.lag, group.lag_accuracy),
             optional(group.members.as_ref().map(|members| format::number(members.len()))),
-            group.state.render(),
-            group.group_type.render(),
+            group.state.to_html(),
+            group.group_type.to_html(),
         ];
         cells.into_iter().chain(has_topics.then(|| topics(group)))
     });
     html! { div { (Table::new("Groups", columns).rows(rows)) (paging.links(url, "group")) } }
 }
 
-fn topics(group: &Group) -> Markup {
+fn topics(group: &Group) -> Html {
     let mut names: Vec<&str> = group.partitions.iter().map(|partition| partition.topic.as_str()).collect();
     names.dedup();
     let links = html! {
@@ -163,5 +163,5 @@ fn topics(group: &Group) -> Markup {
         }
         @if names.len() > SHOWN_TOPICS { span.muted { " and " (format::number(names.len() - SHOWN_TOPICS)) " more" } }
     };
-    optional(Some(links).filter(|_| !names.is_empty()))
+    optional((!names.is_empty()).then_some(links))
 }

@@ -3,7 +3,7 @@
 //! next.
 use axum::Extension;
 use axum::extract::State;
-use maud::{Markup, Render, html};
+use maud::{Html, ToHtml, html};
 use odradek_admin::acl::Operation as Right;
 use odradek_admin::overview::{self, BlockingTransaction, BrokerState, Health, LagAccuracy, LagTime, Since, Survey};
 use schemars::JsonSchema;
@@ -129,7 +129,7 @@ async fn page(State(console): State<Console>, caller: Caller, Extension(history)
 }
 
 /// For a cluster without topics. With a login, the account may only lack the permission to see them.
-fn first_step(console: &Console, caller: &Caller) -> Markup {
+fn first_step(console: &Console, caller: &Caller) -> Html {
     let create = odradek_admin::Command::new("topic create").argument("orders");
     let steps = html! {
         p { "Create the first one with " code { (crate::html::command_line(console.options(), create)) } }
@@ -139,7 +139,7 @@ fn first_step(console: &Console, caller: &Caller) -> Markup {
     html! { @if caller.account().is_none() { (crate::html::empty_state("No topics yet", steps)) } }
 }
 
-fn content(report: &Report, history: &History, first_step: &Markup) -> Markup {
+fn content(report: &Report, history: &History, first_step: &Html) -> Html {
     let Report { health, lagging_groups, transactions, kubernetes: status } = report;
     let now = format::now_ms();
     let span_ms = history.span(now);
@@ -154,8 +154,8 @@ fn content(report: &Report, history: &History, first_step: &Markup) -> Markup {
         @if health.topic_names.iter().all(|name| name.starts_with("__")) { (first_step) }
         (figures([
             ("Brokers", html! { (up) " " span.muted { "of " (health.brokers.len()) " up" } }),
-            ("Topics", format::number(health.topics).render()),
-            ("Partitions", format::number(health.partitions).render()),
+            ("Topics", format::number(health.topics).to_html()),
+            ("Partitions", format::number(health.partitions).to_html()),
             ("Records/s", optional(health.records_per_second.map(format::rate))),
         ]))
         @if let Some(status) = status.as_ref().filter(needs_attention) { (kubernetes(status)) }
@@ -188,7 +188,7 @@ fn tone(problem: &overview::Problem) -> Tone {
 }
 
 /// The sentence, and each problem with its start and next step.
-fn verdict(health: &Health) -> Markup {
+fn verdict(health: &Health) -> Html {
     let Some(worst) = health.problems.first() else { return headline(Tone::Good, &health.summary, "") };
     let details = html! {
         ul.problems {
@@ -209,7 +209,7 @@ fn verdict(health: &Health) -> Markup {
     headline(tone(worst), &health.summary, details)
 }
 
-fn examples(problem: &overview::Problem) -> Markup {
+fn examples(problem: &overview::Problem) -> Html {
     let more = problem.partitions - problem.examples.len();
     html! {
         @for example in &problem.examples {
@@ -220,7 +220,7 @@ fn examples(problem: &overview::Problem) -> Markup {
     }
 }
 
-fn lagging(groups: &[LaggingGroup], now: i64) -> Markup {
+fn lagging(groups: &[LaggingGroup], now: i64) -> Html {
     let rows = groups.iter().take(SHOWN_GROUPS).map(|group| {
         let state = status(Tone::Warning, group.since.lag_summary(now));
         [
@@ -245,7 +245,7 @@ fn lagging(groups: &[LaggingGroup], now: i64) -> Markup {
     section("Lagging groups", content)
 }
 
-fn kubernetes(cluster: &ClusterStatus) -> Markup {
+fn kubernetes(cluster: &ClusterStatus) -> Html {
     let tone = |is_ok| match is_ok {
         Some(true) => Tone::Good,
         Some(false) => Tone::Warning,
@@ -254,8 +254,8 @@ fn kubernetes(cluster: &ClusterStatus) -> Markup {
     let row = |condition: &Condition| {
         [
             status(tone(condition.ok), &condition.type_),
-            condition.status.render(),
-            condition.reason.render(),
+            condition.status.to_html(),
+            condition.reason.to_html(),
             html! { @if !condition.message.is_empty() { (message(&condition.message)) } },
             optional(condition.since_ms.map(ago)),
         ]
@@ -276,7 +276,7 @@ fn kubernetes(cluster: &ClusterStatus) -> Markup {
             @if let Some(since) = cluster.since_ms { span.muted { " (" (ago(since)) ")" } }
         }
         @if !cluster.message.is_empty() { p { (message(&cluster.message)) } }
-        (facts(progress.into_iter().filter_map(|(label, text)| Some((label, text.as_ref()?.render())))))
+        (facts(progress.into_iter().filter_map(|(label, text)| Some((label, text.as_ref()?.to_html())))))
     };
     let content = html! {
         (notice(tone(cluster.ready), state))
@@ -306,9 +306,9 @@ mod tests {
             message,
             ..ClusterStatus::default()
         };
-        assert_eq!(kubernetes(&status).0.matches("audit-").count(), 5);
+        assert_eq!(kubernetes(&status).into_string().matches("audit-").count(), 5);
         assert!(without_messages(status.clone()).balancing.is_none());
-        let text = kubernetes(&without_messages(status)).0;
+        let text = kubernetes(&without_messages(status)).into_string();
         assert!(text.contains("PartitionsOffline") && text.contains("2 of 3") && !text.contains("audit"), "{text}");
     }
 }

@@ -2,7 +2,7 @@
 //! A page, and what surrounds its content: header, navigation, title and tabs.
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
-use maud::{DOCTYPE, Markup, html};
+use maud::{DOCTYPE, Html, html};
 
 use crate::options::Options;
 use crate::{assets, urls};
@@ -71,12 +71,12 @@ pub(crate) struct Page {
     crumbs: Vec<(String, String)>,
     /// The topic whose tabs the page has.
     topic: Option<(String, TopicTab)>,
-    subtitle: Option<Markup>,
-    actions: Option<Markup>,
+    subtitle: Option<Html>,
+    actions: Option<Html>,
     has_audit_log: bool,
     scripts: Vec<&'static str>,
-    head: Markup,
-    body: Markup,
+    head: Html,
+    body: Html,
 }
 
 impl Page {
@@ -91,8 +91,8 @@ impl Page {
             actions: None,
             has_audit_log: section == Section::Audit,
             scripts: Vec::new(),
-            head: Markup::default(),
-            body: Markup::default(),
+            head: Html::default(),
+            body: Html::default(),
         }
     }
 
@@ -108,12 +108,12 @@ impl Page {
     }
 
     /// Badges or a few words beside the title.
-    pub(crate) fn subtitle(self, subtitle: Markup) -> Self {
+    pub(crate) fn subtitle(self, subtitle: Html) -> Self {
         Self { subtitle: Some(subtitle), ..self }
     }
 
     /// Buttons at the right of the title: `a.button`, `a.button.primary`.
-    pub(crate) fn actions(self, actions: Markup) -> Self {
+    pub(crate) fn actions(self, actions: Html) -> Self {
         Self { actions: Some(actions), ..self }
     }
 
@@ -124,7 +124,7 @@ impl Page {
     }
 
     /// More elements for the head of the document.
-    pub(crate) fn head(self, head: Markup) -> Self {
+    pub(crate) fn head(self, head: Html) -> Self {
         Self { head, ..self }
     }
 
@@ -134,7 +134,7 @@ impl Page {
     }
 
     /// The content. Its headings begin with `h2`, and its elements get space between them.
-    pub(crate) fn body(self, body: Markup) -> Self {
+    pub(crate) fn body(self, body: Html) -> Self {
         Self { body, ..self }
     }
 
@@ -144,8 +144,8 @@ impl Page {
     }
 
     /// The whole document.
-    pub(crate) fn render(&self, options: &Options, viewer: &Viewer) -> Markup {
-        let tab = self.topic.as_ref().map(|(_, tab)| format!("{tab:?} · ")).unwrap_or_default();
+    pub(crate) fn render(&self, options: &Options, viewer: &Viewer) -> Html {
+        let tab = self.topic.as_ref().map_or_default(|(_, tab)| format!("{tab:?} · "));
         html! {
             (DOCTYPE)
             html lang="en" data-theme=[viewer.theme] {
@@ -176,7 +176,7 @@ impl Page {
         }
     }
 
-    fn header(&self, options: &Options, viewer: &Viewer) -> Markup {
+    fn header(&self, options: &Options, viewer: &Viewer) -> Html {
         html! {
             header.top {
                 a.skip href="#main" { "Skip to the content" }
@@ -206,7 +206,7 @@ impl Page {
         }
     }
 
-    fn heading(&self, options: &Options) -> Markup {
+    fn heading(&self, options: &Options) -> Html {
         html! {
             div.heading {
                 @if !self.crumbs.is_empty() {
@@ -240,7 +240,7 @@ impl IntoResponse for Page {
     }
 }
 
-fn topic_tabs(name: &str, current: TopicTab, options: &Options, has_audit_log: bool) -> Markup {
+fn topic_tabs(name: &str, current: TopicTab, options: &Options, has_audit_log: bool) -> Html {
     let tabs = [
         (TopicTab::Records, "Records", urls::topic(name)),
         (TopicTab::Partitions, "Partitions", urls::topic_page(name, "partitions")),
@@ -260,7 +260,7 @@ fn topic_tabs(name: &str, current: TopicTab, options: &Options, has_audit_log: b
     }
 }
 
-fn keys_dialog(options: &Options, has_audit_log: bool) -> Markup {
+fn keys_dialog(options: &Options, has_audit_log: bool) -> Html {
     html! {
         dialog #keys aria-labelledby="keys-title" {
             form.stack method="dialog" {
@@ -289,5 +289,5 @@ pub(crate) struct Viewer {
     /// The name of the account, after a login.
     pub(crate) account: Option<String>,
     /// The result of the change that led to this page.
-    pub(crate) confirmation: Option<Markup>,
+    pub(crate) confirmation: Option<Html>,
 }

@@ -106,7 +106,7 @@ pub(crate) async fn remove_trailing_slash(request: Request, next: Next) -> Respo
     if request.method() == Method::GET
         && let Some(path) = request.uri().path().strip_suffix('/').filter(is_local)
     {
-        let query = request.uri().query().map(|query| format!("?{query}")).unwrap_or_default();
+        let query = request.uri().query().map_or_default(|query| format!("?{query}"));
         return Redirect::to(&format!("{path}{query}")).into_response();
     }
     next.run(request).await

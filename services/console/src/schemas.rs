@@ -5,7 +5,7 @@ mod difference;
 
 use axum::extract::{Path, Query, State};
 use axum::response::Redirect;
-use maud::{Markup, html};
+use maud::{Html, html};
 use odradek_admin::Command;
 use odradek_registry_client::{MAX_RESPONSE_BYTES, Registry, SubjectDescription, SubjectVersion};
 use odradek_service::Permit;
@@ -181,7 +181,7 @@ async fn subject_page(
     }))
 }
 
-fn version_form(description: &SubjectDescription, from: i32) -> Markup {
+fn version_form(description: &SubjectDescription, from: i32) -> Html {
     let numbers: Vec<String> = description.versions.iter().rev().map(i32::to_string).collect();
     let choices: Vec<_> = numbers.iter().map(|number| (number.as_str(), number.as_str())).collect();
     let [version, from] = [description.selected.version, from].map(|number| number.to_string());
@@ -196,7 +196,7 @@ fn version_form(description: &SubjectDescription, from: i32) -> Markup {
 }
 
 /// Signs mark the changes besides colours.
-fn marked(lines: &[SchemaLine]) -> Markup {
+fn marked(lines: &[SchemaLine]) -> Html {
     html! {
         pre #difference.card dir="ltr" {
             @for SchemaLine { change, text } in lines {

@@ -2,7 +2,7 @@
 //! The settings of a topic or a broker: the changed ones first, each with its description.
 use std::time::Duration;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use odradek_admin::settings::Setting;
 use serde::Deserialize;
 use tokio::time::timeout;
@@ -29,7 +29,7 @@ pub(crate) async fn read<T>(settings: impl Future<Output = Result<T, odradek_adm
 }
 
 /// A search, and the settings that match it. `owner` is `topic` or `broker`.
-pub(crate) fn list(settings: &[Setting], url: &str, query: &SettingsQuery, owner: &str) -> Markup {
+pub(crate) fn list(settings: &[Setting], url: &str, query: &SettingsQuery, owner: &str) -> Html {
     let search = query.q.trim().to_lowercase();
     let matching = settings.iter().filter(|setting| setting.name.to_lowercase().contains(&search));
     let (changed, other): (Vec<_>, Vec<_>) = matching.partition(|setting| setting.changed);
@@ -60,7 +60,7 @@ pub(crate) fn table<'a>(caption: &'a str, settings: &[&Setting]) -> Table<'a> {
     }))
 }
 
-fn value(setting: &Setting) -> Markup {
+fn value(setting: &Setting) -> Html {
     html! {
         @match setting.value.as_deref() {
             None => span.muted { @if setting.sensitive { "hidden" } @else { "not set" } },

@@ -2,7 +2,7 @@
 //! The line beside the name of a topic, on each of its tabs.
 use std::time::Duration;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use odradek_admin::overview::{Survey, TopicSummary};
 use odradek_admin::settings::{Setting, topic_settings};
 use odradek_admin::{Error, topic_name};
@@ -15,7 +15,7 @@ use crate::format;
 const TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Leaves out what the account may not see, and what the brokers do not report in time. The tabs name such causes.
-pub(crate) async fn read(client: &mut Client, name: &str) -> Markup {
+pub(crate) async fn read(client: &mut Client, name: &str) -> Html {
     let mut parts = Vec::new();
     let read = async {
         let topic = topic_name(name)?;

@@ -5,7 +5,7 @@ mod partitions;
 
 use axum::Extension;
 use axum::extract::{Path, Query, State};
-use maud::{Markup, Render, html};
+use maud::{Html, ToHtml, html};
 use odradek_admin::acl::Operation as Right;
 use odradek_admin::overview::{Rows, Survey, TopicList, TopicSummary};
 use odradek_admin::settings::{Setting, topic_settings};
@@ -140,8 +140,8 @@ fn table(topics: &[TopicSummary], hides_records: bool) -> Table<'static> {
         [
             html! { (link(&url, &topic.name)) @if topic.internal { " " (badge("internal")) } },
             state(topic),
-            format::number(topic.partitions).render(),
-            topic.replicas.render(),
+            format::number(topic.partitions).to_html(),
+            topic.replicas.to_html(),
             optional(topic.records.map(format::number)),
             size(topic),
             optional(topic.records_per_second.map(format::rate)),
@@ -150,7 +150,7 @@ fn table(topics: &[TopicSummary], hides_records: bool) -> Table<'static> {
     }))
 }
 
-fn size(topic: &TopicSummary) -> Markup {
+fn size(topic: &TopicSummary) -> Html {
     html! {
         (optional(topic.bytes.map(format::bytes)))
         @if let Some(tiered) = topic.tiered {
@@ -159,7 +159,7 @@ fn size(topic: &TopicSummary) -> Markup {
     }
 }
 
-fn state(topic: &TopicSummary) -> Markup {
+fn state(topic: &TopicSummary) -> Html {
     match (topic.offline, topic.under_replicated) {
         (0, 0) => status(Tone::Good, "In sync"),
         (0, count) => status(Tone::Warning, format!("{} not in sync", format::number(count))),
@@ -167,7 +167,7 @@ fn state(topic: &TopicSummary) -> Markup {
     }
 }
 
-fn readers(topic: &TopicSummary, groups: &[String]) -> Markup {
+fn readers(topic: &TopicSummary, groups: &[String]) -> Html {
     html! {
         @if groups.len() > SHOWN_GROUPS {
             a href=(urls::topic_page(&topic.name, "groups")) { (format::count(groups.len(), "group")) }

@@ -2,7 +2,7 @@
 //! The page that shows the busiest partitions and topics, the load of each broker, and the operator's moves.
 use axum::Extension;
 use axum::extract::{Query, State};
-use maud::{Markup, Render, html};
+use maud::{Html, ToHtml, html};
 use odradek_admin::overview::{ClusterTraffic, Survey, Throughput, TrafficOrder};
 use schemars::JsonSchema;
 use serde::Deserialize;
@@ -97,7 +97,7 @@ async fn page(
 fn rates_table<const N: usize>(
     caption: &'static str,
     columns: [Column<'static>; N],
-    rows: impl Iterator<Item = ([Markup; N], Option<Throughput>)>,
+    rows: impl Iterator<Item = ([Html; N], Option<Throughput>)>,
 ) -> Table<'static> {
     let columns = columns.into_iter().chain(["In/s", "Out/s", "Writes/s", "Reads/s"].map(Column::number));
     Table::new(caption, columns).rows(rows.map(|(cells, rates)| {
@@ -110,11 +110,11 @@ fn rates_table<const N: usize>(
     }))
 }
 
-fn broker_link(id: i32) -> Markup {
+fn broker_link(id: i32) -> Html {
     link(&urls::broker(id), &format!("Broker {id}"))
 }
 
-fn brokers(traffic: &ClusterTraffic) -> Markup {
+fn brokers(traffic: &ClusterTraffic) -> Html {
     let rows =
         traffic.brokers.iter().map(|row| ([broker_link(row.id), optional(row.load.map(format::multiple))], row.rates));
     html! {
@@ -126,7 +126,7 @@ fn brokers(traffic: &ClusterTraffic) -> Markup {
     }
 }
 
-fn busiest(traffic: &ClusterTraffic, current: TrafficOrder) -> Markup {
+fn busiest(traffic: &ClusterTraffic, current: TrafficOrder) -> Html {
     if traffic.partitions.is_empty() && traffic.topics.is_empty() {
         return empty_state("No traffic reported", "Topics that you may describe appear here while clients use them.");
     }
@@ -149,13 +149,13 @@ fn busiest(traffic: &ClusterTraffic, current: TrafficOrder) -> Markup {
     }
 }
 
-fn balancing(state: &Balancing) -> Markup {
+fn balancing(state: &Balancing) -> Html {
     let tone = match &*state.reason {
         "Complete" => Tone::Good,
         "Waiting" | "Moving" => Tone::Neutral,
         _ => Tone::Warning,
     };
-    let rows = state.moves.iter().map(|moved| [moved.description.render(), optional(moved.time_ms.map(ago))]);
+    let rows = state.moves.iter().map(|moved| [moved.description.to_html(), optional(moved.time_ms.map(ago))]);
     let content = html! {
         p { (status(tone, &state.reason)) }
         @if let Some(text) = &state.message { p { (message(text)) } }
@@ -166,7 +166,7 @@ fn balancing(state: &Balancing) -> Markup {
     section("Balancing", content)
 }
 
-fn charts(traffic: &ClusterTraffic, history: &History, query: &PageQuery) -> Markup {
+fn charts(traffic: &ClusterTraffic, history: &History, query: &PageQuery) -> Html {
     let now = format::now_ms();
     let span_ms = history.span(now);
     let paging = Paging::new(query.page, PAGE_CHARTS, traffic.brokers.len());
@@ -175,7 +175,7 @@ fn charts(traffic: &ClusterTraffic, history: &History, query: &PageQuery) -> Mar
         let (id, title) = (format!("load-{}", broker.id), format!("Load of broker {}", broker.id));
         let curve = history.load(traffic, broker.id, now, span_ms).unwrap_or_default();
         let chart = Chart { id: &id, title: &title, unit: Unit::MultipleOfMean, curve, now, span_ms };
-        chart.ending_with(broker.load).render()
+        chart.ending_with(broker.load).to_html()
     });
     html! {
         (missing(history.failure().as_slice()))
@@ -195,7 +195,7 @@ mod tests {
     fn the_verdict_and_the_moves_are_escaped() {
         let hostile = || "a <script>".to_owned();
         let moves = vec![BalancingMove { time_ms: None, description: hostile() }];
-        let text = balancing(&Balancing { reason: hostile(), message: Some(hostile()), moves }).0;
+        let text = balancing(&Balancing { reason: hostile(), message: Some(hostile()), moves }).into_string();
         assert_eq!(text.matches("&lt;script&gt;").count(), 3, "{text}");
     }
 
@@ -207,8 +207,8 @@ mod tests {
             partitions: vec![PartitionTraffic { topic: "<script>".to_owned(), ..PartitionTraffic::default() }],
             missing: Vec::new(),
         };
-        let text = busiest(&traffic, TrafficOrder::In).0;
+        let text = busiest(&traffic, TrafficOrder::In).into_string();
         assert!(text.contains("&lt;script&gt;-0") && !text.contains("<script"), "{text}");
-        assert_eq!(brokers(&traffic).0.matches(format::NONE).count(), 5);
+        assert_eq!(brokers(&traffic).into_string().matches(format::NONE).count(), 5);
     }
 }

@@ -6,7 +6,7 @@ mod tables;
 mod topic_access;
 
 use axum::extract::{Path, Query};
-use maud::Markup;
+use maud::Html;
 use odradek_admin::access::{self, Access};
 use odradek_admin::acl::{self, Acl, ResourceType};
 use odradek_admin::quota::{self, Quota};
@@ -72,7 +72,7 @@ async fn access_to_topic(caller: Caller, Path(name): Path<String>) -> Result<Jso
 }
 
 /// A list that a page can do without, or the message that stands in its place.
-type Readable<T> = Result<Vec<T>, Markup>;
+type Readable<T> = Result<Vec<T>, Html>;
 
 /// `what` is the plural of the entries, and `operation` what the account needs on the cluster to list them.
 fn readable<T>(listed: Result<Vec<T>, Error>, what: &str, operation: acl::Operation) -> Result<Readable<T>, Problem> {

@@ -18,7 +18,7 @@ const LISTS: [(&str, [&str; 3]); 3] = [
 ];
 
 fn rules<'a>(rule_set: &'a Value, list: &str) -> &'a [Value] {
-    rule_set[list].as_array().map(Vec::as_slice).unwrap_or_default()
+    rule_set[list].as_array().map_or_default(Vec::as_slice)
 }
 
 pub(crate) fn has_type(rule_set: &Value, rule_type: &str) -> bool {

@@ -227,7 +227,7 @@ impl Store {
         if !matches!(key, Key::Schema(..) | Key::Config(_) | Key::Mode(_)) || key.encode() == spelling {
             return;
         }
-        let mut spellings = self.foreign_keys.get_mut(key).map(std::mem::take).unwrap_or_default();
+        let mut spellings = self.foreign_keys.get_mut(key).map_or_default(std::mem::take);
         spellings.retain(|other| other != spelling);
         spellings.extend(has_value.then(|| spelling.to_vec()));
         if spellings.is_empty() {

@@ -176,7 +176,7 @@ impl Frontend {
     async fn admit(&self, request: &mut Request, uri: Uri) -> Result<Text, ApiError> {
         let peer: Peer = request.extensions_mut().remove().expect("the server names the peer of each request");
         let peer = peer.behind(&self.proxy.options.trusted_proxies, request.headers());
-        let authorization = request.headers().get(AUTHORIZATION).map(HeaderValue::as_bytes).unwrap_or_default();
+        let authorization = request.headers().get(AUTHORIZATION).map_or_default(HeaderValue::as_bytes);
         let caller = self.login.caller(&peer, authorization).await?;
         let account = self.accounts.of_caller(&caller, authorization);
         request.extensions_mut().insert(Admission { proxy: Arc::clone(&self.proxy), account, caller, uri });

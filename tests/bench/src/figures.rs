@@ -246,7 +246,7 @@ impl Measure {
 
     /// One for each of [`COLUMNS`]; empty without a value.
     fn cells(&self) -> [String; COLUMNS.len()] {
-        let spread = |values: &[f64]| Spread::of(values).map(|spread| spread.to_string()).unwrap_or_default();
+        let spread = |values: &[f64]| Spread::of(values).map_or_default(|spread| spread.to_string());
         let of_both =
             |cell: fn(&WarmUps) -> Option<String>| match [&self.odradek_warm_ups, &self.kafka_warm_ups].map(cell) {
                 [None, None] => String::new(),
@@ -261,7 +261,7 @@ impl Measure {
             self.unit.clone(),
             spread(&self.odradek),
             spread(&self.kafka),
-            self.ratio_to(&self.kafka).map(rounded).unwrap_or_default(),
+            self.ratio_to(&self.kafka).map_or_default(rounded),
             spread(&self.floor),
             self.goals.iter().map(|goal| self.describe(*goal)).collect::<Vec<_>>().join(", "),
             self.goals.iter().map(verdict).collect::<Vec<_>>().join(", "),

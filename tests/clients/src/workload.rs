@@ -161,10 +161,10 @@ impl<'a> Tally<'a> {
                 field.rsplit(':').next()?.parse::<i64>().ok()
             };
             let (Some(partition), Some(offset)) = (number(), number()) else {
-                anyhow::bail!("not a record: {:?}", &line.chars().take(200).collect::<String>());
+                anyhow::bail!("not a record: {:?}", line.chars().take(200).collect::<String>());
             };
             let (Some(key), Some(value)) = (fields.next(), fields.next()) else {
-                anyhow::bail!("no key or value: {:?}", &line.chars().take(200).collect::<String>());
+                anyhow::bail!("no key or value: {:?}", line.chars().take(200).collect::<String>());
             };
             self.observe(usize::try_from(partition)?, offset, key.as_bytes(), value.as_bytes())?;
         }

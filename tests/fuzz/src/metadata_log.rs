@@ -82,7 +82,7 @@ fn check_damaged_file(input: &Unstructured<'_>, valid: &Files) -> Result<()> {
     }
     let disk = files.to_disk(folder);
     match MetadataLog::open(Arc::new(disk.clone()), folder) {
-        Ok((log, image, _)) => assert!(Some(state((log, image))) == open(&valid.to_disk(folder)).map(state)),
+        Ok((log, image, _)) => assert_eq!(Some(state((log, image))), open(&valid.to_disk(folder)).map(state)),
         Err(error) => {
             assert!(error.is_damage(), "{error}");
             assert!(Files::read(&disk, folder).0 == files.0, "files were changed before this error: {error}");

@@ -48,7 +48,7 @@ fn parse_steps(page: &str) -> Vec<Step> {
     let parts: Vec<&str> = page.split("```").collect();
     let mut steps: Vec<Step> = Vec::new();
     let mut heading = "";
-    for pair in parts.chunks_exact(2) {
+    for pair in parts.as_chunks::<2>().0 {
         let (prose, block) = (pair[0], pair[1]);
         heading = prose.lines().rev().find_map(|line| line.strip_prefix("## ")).unwrap_or(heading);
         if let Some(commands) = block.strip_prefix("console\n") {

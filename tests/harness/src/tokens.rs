@@ -268,5 +268,7 @@ fn tls_config(ca: &Ca, address: Ipv4Addr) -> Result<Arc<ServerConfig>> {
     let identity = ca.sign("provider", &[&address.to_string()], Validity::Always)?;
     let certificate = CertificateDer::from_pem_slice(identity.certificate.as_bytes())?;
     let key = PrivateKeyDer::from_pem_slice(identity.key.as_bytes())?;
-    Ok(Arc::new(ServerConfig::builder().with_no_client_auth().with_single_cert(vec![certificate], key)?))
+    let builder = ServerConfig::builder_with_provider(Arc::new(rustls::crypto::aws_lc_rs::default_provider()))
+        .with_safe_default_protocol_versions()?;
+    Ok(Arc::new(builder.with_no_client_auth().with_single_cert(vec![certificate], key)?))
 }

@@ -37,7 +37,9 @@ impl TlsFiles {
     pub(crate) fn load(&self) -> Result<Arc<ClientConfig>> {
         let mut authorities = RootCertStore::empty();
         authorities.add(CertificateDer::from_pem_file(&self.authority)?)?;
-        let builder = ClientConfig::builder().with_root_certificates(authorities);
+        let builder = ClientConfig::builder_with_provider(Arc::new(rustls::crypto::aws_lc_rs::default_provider()))
+            .with_safe_default_protocol_versions()?
+            .with_root_certificates(authorities);
         let mut config = match &self.identity {
             Some((certificate, key)) => {
                 let chain = CertificateDer::pem_file_iter(certificate)?.collect::<Result<Vec<_>, _>>()?;

@@ -25,5 +25,5 @@ pub(crate) fn read(path: &str) -> Result<String> {
 
 /// Cargo runs tests in the folder of the package, and `make generate` runs the program in the root.
 fn root() -> PathBuf {
-    env::var_os("CARGO_MANIFEST_DIR").map(|package| Path::new(&package).join("../..")).unwrap_or_default()
+    env::var_os("CARGO_MANIFEST_DIR").map_or_default(|package| Path::new(&package).join("../.."))
 }

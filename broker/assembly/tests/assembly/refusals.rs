@@ -124,8 +124,8 @@ async fn unauthenticated_requests_on_the_private_listener_have_no_effect() {
     let mut frames: Vec<_> = frames.into_iter().map(|frame| frame.unwrap().concat()).collect();
     frames.push(vec![0xff; 100_000]);
     frames.push([&0x7fff_ffff_u32.to_be_bytes()[..], &[7; 1000]].concat());
-    for id in 0..3 {
-        let private = cluster.brokers[id].as_ref().unwrap().address(PRIVATE_LISTENER).unwrap();
+    for (id, broker) in cluster.brokers.iter().enumerate() {
+        let private = broker.as_ref().unwrap().address(PRIVATE_LISTENER).unwrap();
         for (number, frame) in frames.iter().enumerate() {
             let mut stream = TcpStream::connect(private).await.unwrap();
             let _ = stream.write_all(frame).await;

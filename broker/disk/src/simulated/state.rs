@@ -587,8 +587,8 @@ impl Inode {
             self.bytes.resize(needed, 0);
         }
         let end = self.bytes.len().min(start + SECTOR_BYTES as usize);
-        for index in (start + at).min(end)..end {
-            self.bytes[index] = old.get(index - start).copied().unwrap_or(0);
+        for (index, byte) in self.bytes[..end].iter_mut().enumerate().skip(start + at) {
+            *byte = old.get(index - start).copied().unwrap_or(0);
         }
     }
 }

@@ -117,7 +117,7 @@ impl Draft<'_, '_> {
     fn updated_member(&self, request: &ConsumerHeartbeat) -> Result<MemberMetadata, Refusal> {
         let old =
             self.group.member(&request.member_id).filter(|_| request.member_epoch != ConsumerHeartbeat::JOIN_EPOCH);
-        let old = old.map(|member| MemberMetadata::clone(member)).unwrap_or_default();
+        let old = old.map_or_default(|member| MemberMetadata::clone(member));
         let is_old_freed = self
             .group
             .member(&request.member_id)

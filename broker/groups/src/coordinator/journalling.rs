@@ -122,7 +122,7 @@ impl GroupCoordinator {
             }
             RecordKey::Group { group } => {
                 let decoded = value.map(decode_group_with_account).transpose()?;
-                self.accounts.set(group, decoded.map(|(_, account)| account).unwrap_or_default());
+                self.accounts.set(group, decoded.map_or_default(|(_, account)| account));
                 let value = value.map(Bytes::copy_from_slice);
                 self.values.entry(Arc::clone(group)).or_default().replay(value);
             }

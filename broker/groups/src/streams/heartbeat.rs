@@ -114,8 +114,7 @@ impl Draft<'_, '_> {
         // A topic may have been created again with fewer partitions.
         let was_assigned =
             |task: &Task| TaskRole::ALL.into_iter().any(|role| current.assignment_epoch(&task.in_role(role)).is_some());
-        let owned =
-            request.owned.as_ref().filter(|_| configured.problem.is_none()).map(Tasks::as_slice).unwrap_or_default();
+        let owned = request.owned.as_ref().filter(|_| configured.problem.is_none()).map_or_default(Tasks::as_slice);
         match owned.iter().find(|task| !configured.has_task(task) && !was_assigned(task)) {
             Some(task) => invalid(format!("The topology has no task {}_{}.", task.subtopology, task.partition)),
             None => Ok(()),

@@ -56,22 +56,22 @@ impl LogAppendInfo {
 }
 
 /// The results of [`Log::append_all`].
-pub type AppendResults = SmallVec<[Result<LogAppendInfo, AppendError>; 1]>;
+pub type AppendResults = SmallVec<Result<LogAppendInfo, AppendError>, 1>;
 
 /// Successive batches that are written to the active segment with one call. A single one needs no allocation.
 #[derive(Debug, Default)]
 struct WriteGroup {
-    headers: SmallVec<[BatchHeader; 1]>,
+    headers: SmallVec<BatchHeader, 1>,
     /// Size of the batches.
     bytes: u64,
     /// As leader: header and records of each batch.
-    batches: SmallVec<[([u8; HEADER_BYTES], Bytes); 1]>,
+    batches: SmallVec<([u8; HEADER_BYTES], Bytes), 1>,
     /// As leader: the producer state that the batches have replaced, in their order.
-    replaced_producers: SmallVec<[ReplacedProducer; 1]>,
+    replaced_producers: SmallVec<ReplacedProducer, 1>,
     /// As leader: the transactions that the batches abort.
     aborted: Vec<AbortedTransaction>,
     /// As follower: the control records of the batches.
-    controls: SmallVec<[Option<ControlRecord>; 1]>,
+    controls: SmallVec<Option<ControlRecord>, 1>,
 }
 
 impl WriteGroup {

@@ -193,7 +193,7 @@ fn a_compacted_log_takes_no_batches_that_it_had_removed() {
     disk.corrupt(&path, len / 2, 1);
     scrub(&mut log);
     assert!(repair(&mut log, &source).expect("repaired"));
-    assert!(content(&disk, &log) == before);
+    assert_eq!(content(&disk, &log), before);
 
     disk.open(&path, OpenMode::ReadWrite).and_then(|file| file.write_at(&[0; 300], 0)).expect("zeroed");
     scrub(&mut log);

@@ -32,7 +32,7 @@ impl Indexes {
     /// Updates the indexes after a partition was created (`old` is `None`), changed, or deleted (`new` is `None`).
     pub(super) fn update(&mut self, key: TopicIdPartition, old: Option<&PartitionImage>, new: Option<&PartitionImage>) {
         let replicas = |partition: Option<&PartitionImage>| -> BTreeSet<BrokerId> {
-            partition.map(|partition| partition.replicas.iter().copied().collect()).unwrap_or_default()
+            partition.map_or_default(|partition| partition.replicas.iter().copied().collect())
         };
         if old.map(|partition| &partition.replicas) != new.map(|partition| &partition.replicas) {
             let (before, after) = (replicas(old), replicas(new));

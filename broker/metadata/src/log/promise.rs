@@ -37,7 +37,7 @@ pub(super) fn path(dir: &Path) -> PathBuf {
 }
 
 pub(super) fn write(disk: &dyn Disk, dir: &Path, file: &PromiseFile) -> Result<(), DiskError> {
-    let holder = file.promise.holder.as_ref().map(ToString::to_string).unwrap_or_default();
+    let holder = file.promise.holder.as_ref().map_or_default(ToString::to_string);
     let mut bytes = MAGIC.to_vec();
     bytes.extend_from_slice(&[0; 4]);
     bytes.extend_from_slice(&file.promise.epoch.to_be_bytes());

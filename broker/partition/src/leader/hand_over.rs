@@ -176,7 +176,7 @@ impl Leader {
         }
         if stage == Stage::Cancelled {
             let end = HandOverEnd { outcome: HandOverOutcome::Cancelled, paused_at: before.paused_at() };
-            step.cancelled = Some(end).filter(|_| !before.is_cancelled());
+            step.cancelled = (!before.is_cancelled()).then_some(end);
             proposal = may_propose.then_some(HandOverProposal::Cancel);
         }
         if let Some(hand_over) = &mut self.hand_over {

@@ -83,7 +83,7 @@ pub struct WriteJob {
 #[must_use = "pass it to `Partition::complete_write`"]
 pub struct CompletedWrite {
     log: Box<Log>,
-    batches: SmallVec<[AppendRequest; 1]>,
+    batches: SmallVec<AppendRequest, 1>,
     overtaking: Vec<(AppendRequest, AppendError)>,
     /// As in [`odradek_log::Log::append_all`].
     results: AppendResults,
@@ -108,7 +108,7 @@ impl WriteJob {
 
     /// Writes the batches. Blocks.
     pub fn run(mut self) -> CompletedWrite {
-        let batches: SmallVec<_> = self.batches.iter().map(QueuedBatch::request).collect();
+        let batches: SmallVec<_, 1> = self.batches.iter().map(QueuedBatch::request).collect();
         let copied = match &self.batches[..] {
             [only] if self.has_followers && only.size_bytes() <= MAX_COPIED_BYTES => Some(only.batch.clone()),
             _ => None,
@@ -248,10 +248,7 @@ impl Partition {
 
     /// Completes a job: its records become visible to followers and, once committed, to consumers. After an I/O error
     /// no batch that was queued behind the failed one is written, since it may depend on that one.
-    pub fn complete_write(
-        &mut self,
-        completed: CompletedWrite,
-    ) -> (SmallVec<[AppendOutcome; 1]>, Vec<PartitionEffect>) {
+    pub fn complete_write(&mut self, completed: CompletedWrite) -> (SmallVec<AppendOutcome, 1>, Vec<PartitionEffect>) {
         let CompletedWrite { log, batches, overtaking, results, mut copy } = completed;
         self.log.put_back(log);
         self.writing_bytes = 0;

@@ -65,7 +65,7 @@ pub(super) struct LogChanges {
     /// Whether the checkpoints have to be written before the next append.
     pub(super) needs_checkpoint: bool,
     /// The offset after each appended batch, and its bytes.
-    pub(super) appended: SmallVec<[(Offset, usize); 1]>,
+    pub(super) appended: SmallVec<(Offset, usize), 1>,
     /// The leader's high watermark, within this log.
     pub(super) committed: Offset,
 }
@@ -329,7 +329,7 @@ struct AppendablePrefix {
     /// Offset of the first record in the first batch, and the offset after its last record.
     first: Option<(Offset, Offset)>,
     /// The offset after each batch, and its bytes. Bounded by the size of the response.
-    batches: SmallVec<[(Offset, usize); 1]>,
+    batches: SmallVec<(Offset, usize), 1>,
     /// Records below this offset are missing in a batch or between two batches; 0 if none are.
     inner_gap_end: Offset,
     /// Why the remaining batches are refused.

@@ -233,12 +233,12 @@ impl Partition {
             }
             self.checkpointed_max = Some(0);
             let compared = head.filter(|_| self.needs_comparison(elected.leadership.leader_epoch));
-            let last_batch = compared.map(|head| head.last_batch.clone()).unwrap_or_default();
+            let last_batch = compared.map_or_default(|head| head.last_batch.clone());
             RestoreWork::Restart { end_epoch: self.tiered_end_epoch(), last_batch }
         } else if self.needs_producers() {
             RestoreWork::Producers
         } else {
-            RestoreWork::Markers { aborted: head.map(|head| head.aborted.clone()).unwrap_or_default() }
+            RestoreWork::Markers { aborted: head.map_or_default(|head| head.aborted.clone()) }
         };
         Ok(self.restore_job(work, head))
     }

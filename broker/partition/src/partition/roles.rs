@@ -39,7 +39,7 @@ impl Partition {
             Some(new) if new.min_insync_replicas > self.settings.min_insync_replicas => (Some(new), None),
             looser => (None, looser),
         };
-        let mut effects = stricter.map(|settings| self.update_settings(settings)).unwrap_or_default();
+        let mut effects = stricter.map_or_default(|settings| self.update_settings(settings));
         let outcome = match change {
             RoleChange::Leader(leadership) => self.become_leader(leadership, now).map(|led| effects.extend(led)),
             RoleChange::Follower(following) => {
@@ -54,7 +54,7 @@ impl Partition {
         if outcome.is_err() {
             effects.extend(self.become_leaderless());
         }
-        effects.extend(looser.map(|settings| self.update_settings(settings)).unwrap_or_default());
+        effects.extend(looser.map_or_default(|settings| self.update_settings(settings)));
         (effects, outcome)
     }
 

@@ -21,7 +21,7 @@ pub struct WaitToken(pub u64);
 #[derive(Clone, Debug)]
 pub(super) enum WaitSet<C> {
     /// Sorted; at most [`MAX_LISTED`].
-    List(SmallVec<[(C, WaitToken); INLINE]>),
+    List(SmallVec<(C, WaitToken), INLINE>),
     /// From the time when the list was full until the set is empty.
     Trees { ordered: BTreeSet<(C, WaitToken)>, conditions: BTreeMap<WaitToken, C> },
 }

@@ -280,7 +280,7 @@ impl Replicas {
     pub(crate) fn tiered_restart(&mut self, leader: i32) -> TieredRestart {
         let leader = self.on(leader);
         let offset = leader.follower_restart_offset().expect("records have moved");
-        let producers = leader.reader().producers_at(offset, NOW).map(|known| known.encode()).unwrap_or_default();
+        let producers = leader.reader().producers_at(offset, NOW).map_or_default(|known| known.encode());
         let generation = leader.tiered().expect("tiered").generation.into();
         TieredRestart {
             generation,

@@ -92,7 +92,7 @@ impl<S: QuorumStorage> QuorumMember<S> {
             (batch.epoch, batch.base_offset, batch.end_offset, batch.bytes_total)
                 == (epoch, base_offset, end_offset, bytes_total)
         };
-        let mut bytes = earlier.filter(is_same).map(|batch| batch.bytes).unwrap_or_default();
+        let mut bytes = earlier.filter(is_same).map_or_default(|batch| batch.bytes);
         if at != bytes.len() as u64 {
             return false;
         }

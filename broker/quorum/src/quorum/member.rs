@@ -412,7 +412,7 @@ impl<S: QuorumStorage> QuorumMember<S> {
     pub(super) fn known_voters(&self) -> VoterSet {
         match &self.lease.newest {
             Some(view) => view.voters.iter().copied().collect(),
-            None => self.storage.voter_sets().newest.as_ref().map(|set| set.voters.clone()).unwrap_or_default(),
+            None => self.storage.voter_sets().newest.as_ref().map_or_default(|set| set.voters.clone()),
         }
     }
 

@@ -40,7 +40,7 @@ impl Histogram {
     /// The durations so far.
     pub fn counts(&self) -> HistogramCounts {
         let mut counts = HistogramCounts::default();
-        for shard in self.0.iter() {
+        for shard in &self.0 {
             for (total, (count, sum)) in counts.0.iter_mut().zip(&shard.0) {
                 *total = (total.0 + count.load(Ordering::Relaxed), total.1.wrapping_add(sum.load(Ordering::Relaxed)));
             }

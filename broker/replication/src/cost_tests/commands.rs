@@ -44,7 +44,7 @@ impl Commands {
 
     fn existing_topic(&mut self, image: &Image) -> String {
         let at = self.below(image.topic_count().max(1));
-        image.topics().nth(at).map(|topic| topic.name.to_string()).unwrap_or_default()
+        image.topics().nth(at).map_or_default(|topic| topic.name.to_string())
     }
 
     /// A valid setting of a topic, often with spaces.
@@ -112,12 +112,12 @@ impl Commands {
     fn credential(&mut self) -> ScramCredentialChange {
         let (salt, key) = (vec![1; self.amount(1024)], vec![2; 64]);
         let credential = ScramCredential { salt, stored_key: key.clone(), server_key: key, iterations: MIN_ITERATIONS };
-        let credential = Some(credential).filter(|_| self.below(4) > 0);
+        let credential = (self.below(4) > 0).then_some(credential);
         ScramCredentialChange { user: self.name(255), mechanism: Some(ScramMechanism::Sha512), credential }
     }
 
     fn quota(&mut self) -> QuotaChange {
-        let (user, rate) = (self.name(1024), Some(1.0).filter(|_| self.below(4) > 0));
+        let (user, rate) = (self.name(1024), (self.below(4) > 0).then_some(1.0));
         QuotaChange::parse([("user", Some(&*user))], [("producer_byte_rate", rate)]).expect("a valid change")
     }
 
@@ -125,12 +125,7 @@ impl Commands {
         let first = self.below(3);
         let replicas = (0..self.amount(3)).map(|at| 1 + ((first + at) % 3) as i32).collect();
         let (topic, partition) = (self.existing_topic(image), self.amount(400) as i32 - 1);
-        Reassignment {
-            topic,
-            partition,
-            replicas: Some(replicas).filter(|_| self.below(8) > 0),
-            expected_replicas: None,
-        }
+        Reassignment { topic, partition, replicas: (self.below(8) > 0).then_some(replicas), expected_replicas: None }
     }
 
     /// The number of kinds of commands.

@@ -154,7 +154,7 @@ impl RepairEntry {
         }
         let obstacle = match (self.repair.obstacle(), &self.volume_error) {
             (Some(obstacle @ RepairObstacle::Volume), Some(error)) => format!("{obstacle}: {error}"),
-            (obstacle, _) => obstacle.map(|obstacle| obstacle.to_string()).unwrap_or_default(),
+            (obstacle, _) => obstacle.map_or_default(|obstacle| obstacle.to_string()),
         };
         if (state, &obstacle) != (shown.state, &shown.obstacle) {
             (shown.state, shown.obstacle) = (state, obstacle);

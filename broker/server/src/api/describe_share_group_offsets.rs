@@ -100,7 +100,7 @@ fn list_partitions(
     if let Some(topics) = &requested.topics {
         return Ok(topics.iter().map(|topic| list(&topic.topic_name, &topic.partitions)).collect());
     }
-    let all = group.as_ref().map(ShareGroupDescription::partitions).unwrap_or_default();
+    let all = group.as_ref().map_or_default(ShareGroupDescription::partitions);
     let visible = all.by_topic().filter_map(|(id, indexes)| {
         let name = image.topic_by_id(id)?.name.as_str();
         access.is_visible(Operation::Describe, ResourceType::Topic, name).then(|| list(name, &indexes))

@@ -70,7 +70,7 @@ fn respond(member: &Member, version: i16, response: &StreamsHeartbeatResponse) -
         },
     });
     let [active_tasks, standby_tasks, warmup_tasks] =
-        response.assignment.as_ref().map(|tasks| task_lists(tasks).map(Some)).unwrap_or_default();
+        response.assignment.as_ref().map_or_default(|tasks| task_lists(tasks).map(Some));
     let lag = response.acceptable_recovery_lag;
     StreamsGroupHeartbeatResponse {
         member_id: (*response.member_id).into(),

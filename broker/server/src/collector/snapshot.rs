@@ -118,7 +118,7 @@ impl Snapshot {
             }
             snapshot.offline_replicas += topic.offline.len();
             if !replicas.is_empty() {
-                let account = image.topic_by_id(topic.id).map(|topic| topic.account.clone()).unwrap_or_default();
+                let account = image.topic_by_id(topic.id).map_or_default(|topic| topic.account.clone());
                 snapshot.topics.push(LocalTopic { name: topic.name.clone(), account, replicas });
             }
         }

@@ -48,7 +48,7 @@ fn look_up(
     let in_time = request.offsets.iter().enumerate().take_while(|(at, _)| *at == 0 || Instant::now() < deadline);
     let (timestamps, skipped) =
         in_time.map(|(_, unread)| count(unread).unwrap_or((ConsumerLagResponse::UNREADABLE, 0))).unzip();
-    let partitions = led.into_iter().map(|led| led.map(|(_, range)| range).unwrap_or_default()).collect();
+    let partitions = led.into_iter().map(|led| led.map_or_default(|(_, range)| range)).collect();
     ConsumerLagResponse { partitions, timestamps, skipped }
 }
 

@@ -31,7 +31,7 @@ impl Broker {
         let status = self.tiering.as_ref().and_then(|tiering| tiering.backup_status());
         let has_progress = status.is_some();
         // After the end, the bucket manager's progress describes the restores of single topics.
-        let progress = status.filter(|_| image.is_restoring()).map(|status| status.restore).unwrap_or_default();
+        let progress = status.filter(|_| image.is_restoring()).map_or_default(|status| status.restore);
         Some(RestoreView {
             stage: restore.stage.name().to_owned(),
             has_progress,

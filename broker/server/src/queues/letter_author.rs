@@ -22,7 +22,7 @@ struct Author {
 /// principal.
 pub(crate) fn encode(client: &ConnectionContext) -> String {
     let token = client.token.get().filter(|token| !token.groups.is_empty());
-    let groups = token.map(|token| serde_json::Value::from(token.groups.to_vec()).to_string()).unwrap_or_default();
+    let groups = token.map_or_default(|token| serde_json::Value::from(token.groups.to_vec()).to_string());
     format!("{groups}{} {}", client.address.ip(), client.principal())
 }
 

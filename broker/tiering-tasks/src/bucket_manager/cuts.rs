@@ -346,7 +346,7 @@ async fn ask_once(
         let (broker, keys) = questions[index];
         async move {
             let response = timeout(RELEASE_TIMEOUT, parts.steps.ask_about_cut(*broker, kind, cut_id, keys)).await;
-            let results = response.ok().and_then(Result::ok).map(|response| response.results).unwrap_or_default();
+            let results = response.ok().and_then(Result::ok).map_or_default(|response| response.results);
             Ok::<_, Infallible>(keys.iter().map(|(key, _)| *key).zip(results))
         }
     };

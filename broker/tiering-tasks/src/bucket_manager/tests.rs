@@ -120,7 +120,7 @@ impl Test {
 
     /// Stores an object with one batch for each offset. The batch at `differs_at` has another value than in the chain.
     fn upload(&self, previous: Option<&Footer>, end: Offset, differs_at: Option<Offset>) -> Footer {
-        let before = previous.map(|footer| footer.entry.name).unwrap_or_default();
+        let before = previous.map_or_default(|footer| footer.entry.name);
         let id = self.manager.parts.random.number();
         let name = ObjectName {
             generation: self.generation,

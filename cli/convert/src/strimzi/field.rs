@@ -51,7 +51,7 @@ impl Document {
 
     /// Kind, namespace and name.
     pub(super) fn object(&self) -> String {
-        let namespace = self.namespace.as_ref().map(|namespace| format!("{namespace}/")).unwrap_or_default();
+        let namespace = self.namespace.as_ref().map_or_default(|namespace| format!("{namespace}/"));
         format!("{} {namespace}{}", self.kind, self.name)
     }
 

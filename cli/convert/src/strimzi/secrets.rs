@@ -48,7 +48,7 @@ pub(super) fn commands(copies: &BTreeMap<SecretEntry, SecretSource>) -> Vec<Stri
 }
 
 fn command(namespace: Option<&str>, name: &str, entries: &BTreeMap<&str, &SecretSource>) -> String {
-    let option = |namespace: Option<&str>| namespace.map(|namespace| format!(" -n {namespace}")).unwrap_or_default();
+    let option = |namespace: Option<&str>| namespace.map_or_default(|namespace| format!(" -n {namespace}"));
     let (mut text, mut values) = (String::new(), String::new());
     for (number, SecretSource { entry: from, part }) in (1..).zip(entries.values()) {
         let _ = writeln!(

@@ -211,7 +211,7 @@ impl Survey<'_> {
     pub async fn topic_rights(&mut self, name: &TopicName) -> Result<Rights, Error> {
         let layout = self.layout_with_rights(vec![name.as_str()]).await?;
         check_found(name, &layout.topics)?;
-        Ok(layout.topics.first().map(|topic| Rights::from_bits(topic.topic_authorized_operations)).unwrap_or_default())
+        Ok(layout.topics.first().map_or_default(|topic| Rights::from_bits(topic.topic_authorized_operations)))
     }
 
     /// Describes partitions of a topic: of all, or of those with problems.

@@ -46,7 +46,7 @@ impl BlockingTransaction {
     pub fn summary(&self, now: Timestamp) -> String {
         let Self { topic, partition, offset, transactional_id, start_timestamp } = self;
         let subject = transactional_id.as_ref().map_or("An open transaction".into(), |id| format!("Transaction {id}"));
-        let age = start_timestamp.map(|start| format!(" for {}", format_duration(now - start))).unwrap_or_default();
+        let age = start_timestamp.map_or_default(|start| format!(" for {}", format_duration(now - start)));
         format!("{subject} holds up offset {offset} of {topic}-{partition}{age}")
     }
 

@@ -227,7 +227,7 @@ mod tests {
         match (value, path) {
             (_, []) => vec![value.clone()],
             (Value::Array(elements), _) => elements.iter().flat_map(|element| find_in_tree(element, path)).collect(),
-            (_, [name, rest @ ..]) => value.get(name).map(|member| find_in_tree(member, rest)).unwrap_or_default(),
+            (_, [name, rest @ ..]) => value.get(name).map_or_default(|member| find_in_tree(member, rest)),
         }
     }
 

@@ -134,7 +134,7 @@ impl TopicMask {
 
     /// The decoded record without its hidden parts. Null stays null. See [`Decoder::decode`] for blocking.
     pub fn apply<'a>(&'a self, record: ConsumedRecord<'a>) -> Masked<'a> {
-        let decoded = self.decoder.as_ref().map(|decoder| decoder.decode(&record)).unwrap_or_default();
+        let decoded = self.decoder.as_ref().map_or_default(|decoder| decoder.decode(&record));
         let (key, key_decoding) = hide_all(record.key, decoded.key, &self.key);
         let (value, value_decoding) = hide_all(record.value, decoded.value, &self.value);
         Masked {

@@ -70,7 +70,7 @@ impl SentLetters {
         let mut sent =
             Self { topic: format!("{source}{SENT_LETTERS_SUFFIX}"), group: group.to_owned(), ..Self::default() };
         let described = client.topics(Some(std::slice::from_ref(source))).await?;
-        sent.source_id = described.first().map(|topic| topic.topic_id.to_string()).unwrap_or_default();
+        sent.source_id = described.first().map_or_default(|topic| topic.topic_id.to_string());
         // A topic whose name would be too long cannot exist.
         let Ok(topic) = TopicName::new(&sent.topic) else { return Ok(sent) };
         if let Err(error) = client.topics(Some(std::slice::from_ref(&topic))).await.map_err(Error::from) {

@@ -123,7 +123,7 @@ fn page() -> String {
     for group in GROUP_SETTINGS.iter() {
         let (name, default, broker) = (group.name, cell(group.default.default), group.default);
         let meaning = broker.support.document(broker.meaning);
-        let for_all = group.broker_default().map(|broker| cell(broker.name)).unwrap_or_default();
+        let for_all = group.broker_default().map_or_default(|broker| cell(broker.name));
         writeln!(page, "| `{name}` | {default} | {for_all} | {meaning} |").expect("written to memory");
     }
     let (ignored, rejected): (Vec<_>, Vec<_>) = UnusedSetting::all().partition(|setting| setting.kind().is_some());

@@ -384,7 +384,7 @@ fn tokens_need_a_signature_by_a_known_key() {
     let none = base64::engine::general_purpose::URL_SAFE_NO_PAD.encode(r#"{"alg":"none"}"#);
     assert!(verify(&format!("{none}.{payload}.")).is_err());
     let jwk = provider.jwk();
-    let public_key = EncodingKey::from_secret(jwk["x"].as_str().expect("a text").as_bytes());
+    let public_key = EncodingKey::from_secret(jwk["x"].as_str().expect("a text").as_bytes()).expect("a valid secret");
     let forged = jsonwebtoken::encode(&Header::new(Algorithm::HS256), &claims(), &public_key).expect("encodes");
     assert!(verify(&forged).expect_err("forged").contains("HS256"));
 

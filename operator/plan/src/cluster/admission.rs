@@ -13,7 +13,7 @@ use crate::quantity::bytes;
 
 /// The pod that the controller of `live` creates once it has the template of `desired`, for a dry run.
 pub fn next_pod(live: &StatefulSet, desired: &StatefulSet) -> Pod {
-    let template = desired.spec.as_ref().map(|spec| spec.template.clone()).unwrap_or_default();
+    let template = desired.spec.as_ref().map_or_default(|spec| spec.template.clone());
     // Blocking the owner's deletion needs another permission.
     let owner = live.controller_owner_ref(&()).map(|owner| OwnerReference { block_owner_deletion: None, ..owner });
     let metadata = ObjectMeta {

@@ -113,7 +113,7 @@ pub(super) fn awaits_rollout(listener: &Listener, status: &ListenerStatus) -> bo
 
 /// The names of the listeners that have no address yet, or that not all brokers serve as the spec describes them.
 pub(super) fn pending_listeners(cluster: &Cluster) -> Vec<String> {
-    let known = cluster.status.as_ref().map(|status| status.listeners.as_slice()).unwrap_or_default();
+    let known = cluster.status.as_ref().map_or_default(|status| status.listeners.as_slice());
     let pending = cluster.spec.listeners.iter().filter(|listener| {
         let status = known.iter().find(|status| status.name == listener.name);
         status.is_none_or(|status| status.bootstrap_servers.is_empty() || awaits_rollout(listener, status))
@@ -166,7 +166,7 @@ fn authentication(listener: &Listener) -> ListenerAuthentication {
 
 /// Names of the super users, whom no ACL restricts.
 pub fn super_users(cluster: &Cluster) -> Vec<String> {
-    cluster.spec.authorization.as_ref().map(|authorization| authorization.super_users.clone()).unwrap_or_default()
+    cluster.spec.authorization.as_ref().map_or_default(|authorization| authorization.super_users.clone())
 }
 
 /// The CA that signs the certificates of Users.

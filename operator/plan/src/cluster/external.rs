@@ -214,7 +214,7 @@ impl ExternalAddresses<'_> {
     fn current_bootstrap_servers(&self, listener: &Listener) -> String {
         let service = self.service(&names::external_bootstrap_service(self.cluster, &listener.name));
         let (hosts, port) = match listener.type_ {
-            ListenerType::TlsRoute => return self.routed(listener, None).as_ref().map(to_text).unwrap_or_default(),
+            ListenerType::TlsRoute => return self.routed(listener, None).as_ref().map_or_default(to_text),
             ListenerType::Internal => return String::new(),
             ListenerType::NodePort => (
                 self.nodes().into_iter().take(MAX_BOOTSTRAP_NODES).collect(),

@@ -30,9 +30,9 @@ pub(super) fn owned_metadata(
     name: String,
     additions: Option<&TemplateMetadata>,
 ) -> ObjectMeta {
-    let mut all_labels = additions.map(|given| given.labels.clone()).unwrap_or_default();
+    let mut all_labels = additions.map_or_default(|given| given.labels.clone());
     all_labels.extend(labels(valid));
-    let mut annotations = additions.map(|given| given.annotations.clone()).unwrap_or_default();
+    let mut annotations = additions.map_or_default(|given| given.annotations.clone());
     annotations.insert(names::CLUSTER_ID_ANNOTATION.to_owned(), valid.cluster_id.clone());
     ObjectMeta {
         name: Some(name),

@@ -71,7 +71,7 @@ impl Reasons {
             .annotations()
             .get(names::REBALANCE_ANNOTATION)
             .map(|request| fingerprint::shortened(request, MAX_REQUEST_LENGTH));
-        let completed = status.map(completed_requests).unwrap_or_default();
+        let completed = status.map_or_default(completed_requests);
         Self {
             leaving: valid.leaving.clone(),
             joined: joined.unwrap_or_default(),

@@ -114,7 +114,7 @@ impl ClusterState {
             listeners: client_access::listeners(cluster),
             pending_listeners: client_access::pending_listeners(cluster),
             super_users: client_access::super_users(cluster),
-            reserved_users: applied.map(|applied| applied.super_users.clone()).unwrap_or_default(),
+            reserved_users: applied.map_or_default(|applied| applied.super_users.clone()),
             clients_authority: client_access::clients_authority(cluster),
         })
     }

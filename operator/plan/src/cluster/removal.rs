@@ -95,7 +95,7 @@ pub fn step_before_stop(
                 "broker {broker} has yet to confirm that the bucket contains the records of {} moved replica(s){}; see \
                  docs/guides/operating.md#directories-that-are-set-aside",
                 volume.unsecured_count,
-                cause.map(|cause| format!("; {cause}")).unwrap_or_default()
+                cause.map_or_default(|cause| format!("; {cause}"))
             ));
         }
         if rules.deletes_volume && volume.set_aside_count > 0 {

@@ -223,8 +223,7 @@ fn broker_name_hint(name: &str) -> String {
         .iter()
         .find(|setting| setting.name == name)
         .and_then(|setting| setting.broker_settings.first())
-        .map(|synonym| format!(", or use {}", synonym.name))
-        .unwrap_or_default()
+        .map_or_default(|synonym| format!(", or use {}", synonym.name))
 }
 
 fn limit_errors(mut errors: Vec<String>) -> Vec<String> {

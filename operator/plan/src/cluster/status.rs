@@ -474,7 +474,7 @@ fn listeners(valid: &ValidatedCluster, report: &ReconcileReport, previous: &[Lis
     let bootstrap_servers = |listener: &Listener| {
         if is_external(listener) {
             let before = previous.iter().find(|status| status.name == listener.name);
-            let before = before.map(|status| status.bootstrap_servers.as_str()).unwrap_or_default();
+            let before = before.map_or_default(|status| status.bootstrap_servers.as_str());
             let ids: Vec<i32> = brokers().map(|broker| broker.id).collect();
             return external.bootstrap_servers(listener, &ids, before);
         }

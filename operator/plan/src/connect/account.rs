@@ -80,7 +80,7 @@ fn acls(connect: &Connect) -> Vec<AclRule> {
 /// Fails if the User is not ready in its current generation, or if its Secret is missing, has another owner or does not
 /// match the listener.
 pub fn check(live: &User, secret: Option<&Secret>, listener: &ClientListener) -> Result<(), PhaseFailure> {
-    let all = live.status.as_ref().map(|status| status.conditions.as_slice()).unwrap_or_default();
+    let all = live.status.as_ref().map_or_default(|status| status.conditions.as_slice());
     let current = |type_| conditions::find(all, type_).filter(|of| of.observed_generation == live.metadata.generation);
     let is_true = |type_| current(type_).is_some_and(|found| found.status == "True");
     let has_files = secret.is_some_and(|secret| {

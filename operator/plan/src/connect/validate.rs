@@ -59,7 +59,7 @@ pub fn validate(
     let referenced = state.reachable(&key).map_err(wait)?;
     check_access(connect, referenced).map_err(refuse)?;
     check_conflicts(connect, siblings, referenced).map_err(refuse)?;
-    let listeners = cluster.map(|cluster| cluster.spec.listeners.as_slice()).unwrap_or_default();
+    let listeners = cluster.map_or_default(|cluster| cluster.spec.listeners.as_slice());
     let name = choose_listener(connect, listeners, referenced.has_authorization, present_listener).map_err(refuse)?;
     // The workers create their topics with replicas on the brokers that have registered by then.
     let is_served = referenced.has_started && !referenced.pending_listeners.contains(name);

@@ -141,7 +141,7 @@ impl WireKafka {
             connection.call(DescribeLogDirsRequest { topics, load_detail: 0 }).await.ok()
         };
         let answer = tokio::time::timeout(SIZES_TIMEOUT, answer).await.ok().flatten();
-        answer.map(sizes_of).unwrap_or_default()
+        answer.map_or_default(sizes_of)
     }
 
     /// Starts reassignments. Returns those that the controller refused, each with the reason.
@@ -192,7 +192,7 @@ impl WireKafka {
         name: &str,
         value: Option<String>,
     ) -> Result<(), KafkaError> {
-        let resource = broker.map(|id| id.to_string()).unwrap_or_default();
+        let resource = broker.map_or_default(|id| id.to_string());
         let changes = BTreeMap::from([(name.to_owned(), value)]);
         self.alter_configs(cluster, ConfigResourceType::Broker, &resource, &changes).await
     }
@@ -258,9 +258,8 @@ fn layout_partition(
     reassignment: Option<&OngoingPartitionReassignment>,
     sizes: &BTreeMap<i32, Sizes>,
 ) -> LayoutPartition {
-    let (adding, removing) = reassignment
-        .map(|ongoing| (ongoing.adding_replicas.clone(), ongoing.removing_replicas.clone()))
-        .unwrap_or_default();
+    let (adding, removing) =
+        reassignment.map_or_default(|ongoing| (ongoing.adding_replicas.clone(), ongoing.removing_replicas.clone()));
     let size_on =
         |broker: &i32| sizes.get(broker).and_then(|sizes| sizes.replicas.get(key)).copied().unwrap_or_default();
     let bytes = replicas.iter().map(|broker| size_on(broker).local).max().unwrap_or(0);

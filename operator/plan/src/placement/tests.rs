@@ -193,8 +193,7 @@ fn a_broker_copies_a_limited_number_of_bytes_at_a_time() {
     let all = plan(&layout, &leave(&[0]));
     assert_eq!((all.moves.len(), next_step(&layout, &all).len()), (10, 2));
     let mut copying = layout.clone();
-    for at in 0..2 {
-        let partition = &mut copying.partitions[at];
+    for partition in &mut copying.partitions[..2] {
         (partition.replicas, partition.adding, partition.removing) = (vec![1], vec![1], vec![0]);
         partition.bytes_to_copy = partition.bytes;
     }

@@ -50,7 +50,7 @@ pub fn determine(
     now: Timestamp,
 ) -> Result<UserCertificate, CertificateError> {
     let requested = user.annotations().get(names::ROTATE_ANNOTATION).map(String::as_str);
-    let rotated = present.map(RequestHistory::of_rotations).unwrap_or_default();
+    let rotated = present.map_or_default(RequestHistory::of_rotations);
     let text = |file| present.and_then(|secret| text_of(secret, file));
     let present = text(CERTIFICATE).zip(text(KEY)).map(|(certificate, key)| Identity { certificate, key });
     let days = |days: Option<i32>, default: Duration| {

@@ -62,7 +62,7 @@ impl fmt::Debug for Credential {
 pub fn determine(user: &User, chosen: Option<String>, present: Option<&Secret>, entropy: &Entropy) -> Credential {
     let requested = user.annotations().get(names::ROTATE_ANNOTATION).map(String::as_str);
     let annotation = |name: &str| present.and_then(|secret| secret.annotations().get(name)).cloned();
-    let rotated = present.map(RequestHistory::of_rotations).unwrap_or_default();
+    let rotated = present.map_or_default(RequestHistory::of_rotations);
     let present_password = present.and_then(|secret| text_of(secret, PASSWORD)).filter(|text| check(text).is_ok());
     let password = match (chosen, &present_password) {
         (Some(chosen), _) => chosen,

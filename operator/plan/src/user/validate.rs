@@ -65,7 +65,7 @@ pub fn validate(
     let (username, key, namespace) = (user.username(), cluster_key(user), user.namespace().unwrap_or_default());
     let holder = Holder { name: &username, namespace: &namespace, cluster: &key };
     let mut acls = holder.acls(user.spec.authorization.as_ref(), cluster, &mut errors);
-    let mut quotas = user.spec.quotas.as_ref().map(quotas).unwrap_or_default();
+    let mut quotas = user.spec.quotas.as_ref().map_or_default(quotas);
     if let ClusterState::Exists(cluster) = cluster {
         let denials = limits::denials(user, &acls, cluster);
         acls.extend(denials);

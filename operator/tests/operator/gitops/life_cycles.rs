@@ -143,7 +143,7 @@ fn check(
             }
         }
         if !is_allowed {
-            let conditions = version.as_ref().map(describe).unwrap_or_default();
+            let conditions = version.as_ref().map_or_default(describe);
             return Err(format!("the {kind:?} is {results:?} after {seen:?}; expected {expected:?}\n{conditions}"));
         }
         is_reached |= results == expected;

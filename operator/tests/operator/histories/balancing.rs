@@ -73,7 +73,7 @@ async fn balancing_long_histories_find_each_planted_bug() {
         (PlantedBug::BalancedDuringRollout, "during a rollout"),
     ] {
         let outcome = run(&client, &config, &format!("{bug:?}").to_lowercase(), &SHORT, Some(bug)).await;
-        let error = outcome.err().map(|error| format!("{error:#}")).unwrap_or_default();
+        let error = outcome.err().map_or_default(|error| format!("{error:#}"));
         assert!(error.contains(symptom), "{bug:?} was not found: {error}");
     }
 }

@@ -144,7 +144,7 @@ fn filled(schema: &Value, position: Option<usize>) -> Value {
         "string" if schema["enum"].is_array() => schema["enum"][0].clone(),
         "string" if schema["format"] == "date-time" => json!("2026-01-01T00:00:00Z"),
         "string" => {
-            let number = position.map(|at| at.to_string()).unwrap_or_default();
+            let number = position.map_or_default(|at| at.to_string());
             json!("a".repeat(position.map_or(1, |_| bound(schema, "maxLength") - number.len())) + &number)
         }
         _ => json!(1),

@@ -235,7 +235,7 @@ impl Objects {
 
     pub(super) async fn list(&self) -> Result<Vec<Value>> {
         let list = self.send(self.requests.list(&ListParams::default().labels(&format!("!{HOSTILE}")))?).await?;
-        Ok(list.unwrap_or_default()["items"].as_array_mut().map(std::mem::take).unwrap_or_default())
+        Ok(list.unwrap_or_default()["items"].as_array_mut().map_or_default(std::mem::take))
     }
 
     /// Creates an object, or a copy of one without its identity, owners and status.

@@ -2,7 +2,7 @@
 //! The kinds of change, and the steps that apply one: checking whether a resource manages the object, calling the
 //! operation in `admin`, and logging the result.
 use axum::http::StatusCode;
-use maud::{Markup, html};
+use maud::{Html, html};
 use odradek_admin::acl::{self, Acl};
 use odradek_admin::backup::{self, DeletedTopicId, RestoreRequest};
 use odradek_admin::reassignment::{self, Move};
@@ -82,7 +82,7 @@ pub(super) struct ExecutedReset {
 #[derive(Debug)]
 pub(super) struct Done {
     /// What was changed, for the confirmation.
-    pub(super) sentence: Markup,
+    pub(super) sentence: Html,
     /// The page that shows the new state.
     pub(super) url: String,
     /// The command that takes the change back.

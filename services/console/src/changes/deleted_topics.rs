@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 //! The forms that restore and purge a deleted topic. Their URLs contain its id, since several can have the same name.
-use maud::{Markup, Render, html};
+use maud::{Html, ToHtml, html};
 use odradek_admin::acl::Operation;
 use odradek_admin::backup::{DeletedTopicId, RestoreRequest};
 use odradek_admin::deleted_topic::{self, DeletedTopic, DeletedTopics};
@@ -74,11 +74,11 @@ fn find<'a>(deleted: &'a DeletedTopics, input: &Input) -> Result<&'a DeletedTopi
     })
 }
 
-fn details(topic: &DeletedTopic) -> Markup {
+fn details(topic: &DeletedTopic) -> Html {
     let entries = [
         ("Id", html! { span.mono { (topic.id.to_string()) } }),
-        ("Partitions", format::number(topic.partitions).render()),
-        ("Size", format::bytes(topic.bytes).render()),
+        ("Partitions", format::number(topic.partitions).to_html()),
+        ("Size", format::bytes(topic.bytes).to_html()),
         ("Deleted", time(topic.deleted_ms)),
         ("Kept until", time(topic.expires_ms)),
     ];

@@ -10,7 +10,7 @@ use axum::http::header::ACCEPT;
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse as _, Redirect, Response};
 use futures::future::BoxFuture;
-use maud::{Markup, html};
+use maud::{Html, html};
 use odradek_admin::acl::Operation;
 use odradek_admin::{Command, Error, rights};
 use odradek_client::Client;
@@ -70,14 +70,14 @@ pub(super) enum Right {
 #[derive(Default)]
 pub(super) struct Context {
     /// In the form, before the fields.
-    pub(super) introduction: Markup,
+    pub(super) introduction: Html,
     /// Beside the form.
-    pub(super) details: Markup,
+    pub(super) details: Html,
 }
 
 impl Context {
-    pub(super) fn introduction(introduction: Markup) -> Self {
-        Self { introduction, details: Markup::default() }
+    pub(super) fn introduction(introduction: Html) -> Self {
+        Self { introduction, details: Html::default() }
     }
 }
 
@@ -201,7 +201,7 @@ impl Form {
         failure.fields.iter().copied().find(|name| fields.iter().any(|field| field.name() == *name))
     }
 
-    fn render(&self, input: &Input, introduction: &Markup, failure: Option<&Failure>, is_owned: bool) -> Markup {
+    fn render(&self, input: &Input, introduction: &Html, failure: Option<&Failure>, is_owned: bool) -> Html {
         let object = (self.object)(input);
         let wrong_field = failure.and_then(|failure| self.field_of(failure, input));
         let detail = failure.map(|failure| failure.problem.detail.as_str());
@@ -273,7 +273,7 @@ async fn submit(
     };
     match result.await {
         Ok(done) => {
-            let undo = done.undo.map(|command| copyable("Undo", &command)).unwrap_or_default();
+            let undo = done.undo.map_or_default(|command| copyable("Undo", &command));
             let content = html! { div.stack { p { (done.sentence) } (undo) } };
             Confirmation { url: done.url, content }.into_response()
         }

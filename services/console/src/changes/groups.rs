@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 //! The forms that reset the offsets of a group, and delete a group.
-use maud::{Markup, html};
+use maud::{Html, html};
 use odradek_admin::Error;
 use odradek_admin::acl::Operation;
 use odradek_admin::group::{self, Member};
@@ -97,7 +97,7 @@ async fn load_preview(client: &mut Client, input: &mut Input) -> Result<Context,
 }
 
 /// The form of the preview has the new offsets themselves: a position such as `end` means others a moment later.
-fn preview(plan: &ResetPlan, input: &Input) -> Markup {
+fn preview(plan: &ResetPlan, input: &Input) -> Html {
     let offsets = plan.partitions.iter().map(|change| {
         PartitionOffset { topic: change.topic.clone(), partition: change.partition, offset: change.after }.to_string()
     });
@@ -147,12 +147,12 @@ fn distance(change: &OffsetChange) -> Option<i64> {
     Some(change.after.saturating_sub(change.before?).max(-i64::MAX))
 }
 
-fn up_to(records: i128) -> Markup {
+fn up_to(records: i128) -> Html {
     html! { @if records == 0 { "no records" } @else { "up to " (count(records, "record")) } }
 }
 
 /// The members that keep the coordinator from accepting a change.
-fn running_members(members: &[Member]) -> Markup {
+fn running_members(members: &[Member]) -> Html {
     let rows = members.iter().take(MAX_MEMBERS);
     let rows = rows.map(|member| [&member.client, &member.host, &member.id].map(|text| html! { bdi { (text) } }));
     let table = Table::new("Running members", ["Client", "Host", "Member id"].map(Column::long)).rows(rows);

@@ -4,7 +4,7 @@ use std::collections::{HashMap, HashSet};
 
 use axum::Extension;
 use axum::extract::{Query, State};
-use maud::{Markup, Render, html};
+use maud::{Html, ToHtml, html};
 use odradek_admin::acl::Operation as Right;
 use odradek_admin::overview::{Group, GroupMember, PartitionLag, Survey, Verdict, format_partitions, format_tasks};
 use odradek_admin::settings::Setting;
@@ -166,7 +166,7 @@ async fn page(
     Ok(page.body(live("group", REFRESH_SECONDS, content)))
 }
 
-fn key_figures(group: &Group) -> Markup {
+fn key_figures(group: &Group) -> Html {
     let mut entries = match group.queue {
         Some(jobs) => queue::figures(jobs),
         None => vec![
@@ -176,14 +176,14 @@ fn key_figures(group: &Group) -> Markup {
     };
     entries.extend([
         ("Members", optional(group.members.as_ref().map(|members| format::number(members.len())))),
-        ("State", group.state.render()),
+        ("State", group.state.to_html()),
         ("Coordinator", html! { "Broker " (group.coordinator) }),
     ]);
     figures(entries)
 }
 
-fn verdicts(group: &Group, hides_records: bool) -> Markup {
-    let Some(worst) = group.verdicts.first() else { return Markup::default() };
+fn verdicts(group: &Group, hides_records: bool) -> Html {
+    let Some(worst) = group.verdicts.first() else { return Html::default() };
     let example = |verdict: &Verdict| {
         let name = verdict.partition.as_ref()?;
         let one = group.partitions.iter().find(|one| one.topic == name.topic && one.partition == name.partition)?;
@@ -216,7 +216,7 @@ fn unread_url(partition: &PartitionLag) -> Option<String> {
     Some(urls::with_query(&urls::topic(&partition.topic), &[("partition", &index), ("from", &from)]))
 }
 
-fn charts(group: &Group, history: &History, span: &SpanQuery) -> Markup {
+fn charts(group: &Group, history: &History, span: &SpanQuery) -> Html {
     let now = format::now_ms();
     let span_ms = span.milliseconds(history, now);
     let curves = history.lag(group, now, span_ms);
@@ -251,7 +251,7 @@ fn charts(group: &Group, history: &History, span: &SpanQuery) -> Markup {
 }
 
 /// One page of the partitions. Those that are a minute behind come first, then those with an unknown lag.
-fn partitions(group: &Group, page: Option<usize>, url: &str, hides_records: bool) -> Markup {
+fn partitions(group: &Group, page: Option<usize>, url: &str, hides_records: bool) -> Html {
     let mut owners: HashMap<(&str, i32), &GroupMember> = HashMap::new();
     for member in group.members.iter().flatten() {
         owners.extend(member.partitions.iter().map(|one| ((one.topic.as_str(), one.partition), member)));
@@ -275,7 +275,7 @@ fn partitions(group: &Group, page: Option<usize>, url: &str, hides_records: bool
         let owner = owners.get(&(one.topic.as_str(), one.partition));
         [
             link(&urls::topic_page(&one.topic, "partitions"), &one.topic),
-            one.partition.render(),
+            one.partition.to_html(),
             optional(committed),
             optional(one.end),
             lag_records(one.lag, one.accuracy()),
@@ -286,20 +286,20 @@ fn partitions(group: &Group, page: Option<usize>, url: &str, hides_records: bool
     html! { div { (Table::new("Partitions", columns).rows(rows)) (paging.links(url, "partition")) } }
 }
 
-fn protocol(group: &Group) -> Markup {
-    let mut entries = vec![("Group type", group.group_type.render())];
+fn protocol(group: &Group) -> Html {
+    let mut entries = vec![("Group type", group.group_type.to_html())];
     entries.extend(group.assignor.as_ref().map(|assignor| ("Assignor", html! { bdi { (assignor) } })));
     if let Some(rebalance) = &group.rebalance {
-        entries.push(("Group epoch", rebalance.group_epoch.render()));
-        entries.push(("Assignment epoch", rebalance.assignment_epoch.render()));
+        entries.push(("Group epoch", rebalance.group_epoch.to_html()));
+        entries.push(("Assignment epoch", rebalance.assignment_epoch.to_html()));
     }
     let threads = group.members.iter().flatten().filter_map(|member| member.streams.as_ref());
     let processes: HashSet<_> = threads.map(|thread| &thread.process).collect();
-    entries.extend((!processes.is_empty()).then(|| ("Processes", format::number(processes.len()).render())));
+    entries.extend((!processes.is_empty()).then(|| ("Processes", format::number(processes.len()).to_html())));
     facts(entries)
 }
 
-fn assignment(member: &GroupMember) -> Markup {
+fn assignment(member: &GroupMember) -> Html {
     let consumer = member.consumer.as_ref();
     let [owned, target] = match &member.streams {
         Some(streams) => [&streams.tasks, &streams.target].map(|tasks| format_tasks(tasks)),
@@ -315,7 +315,7 @@ fn assignment(member: &GroupMember) -> Markup {
     }
 }
 
-fn members(group: &Group) -> Markup {
+fn members(group: &Group) -> Html {
     let Some(members) = &group.members else { return html! { p.muted { "The members are unknown." } } };
     if members.is_empty() {
         return html! { p.muted { "The group has no members." } };

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 //! Fields of forms. They belong in `form.form`, or side by side in `form.toolbar` or `div.row`.
-use maud::{Markup, Render, html};
+use maud::{Html, ToHtml, html};
 
 /// A field with its label: `Field::text("name", "Name", &name).hint("Letters and digits.").required()`.
 #[derive(Debug)]
@@ -106,8 +106,8 @@ impl<'a> Field<'a> {
     }
 }
 
-impl Render for Field<'_> {
-    fn render(&self) -> Markup {
+impl ToHtml for Field<'_> {
+    fn append_html_to(&self, output: &mut maud::Output) {
         let Self { name, value, placeholder, is_required, .. } = *self;
         let id = format!("field-{name}");
         let hint_id = self.hint.map(|_| format!("{id}-hint"));
@@ -122,7 +122,7 @@ impl Render for Field<'_> {
                     autocapitalize="off" spellcheck="false";
             }
         };
-        html! {
+        output.push(html! {
             div.field {
                 @if !matches!(self.control, Control::Checkboxes { .. }) { label for=(id) { (self.label) } }
                 @match &self.control {
@@ -156,18 +156,18 @@ impl Render for Field<'_> {
                 @if let Some(error) = self.error { p.error id=[&error_id] role="alert" { (super::message(error)) } }
                 @if let Some(hint) = self.hint { p.hint id=[&hint_id] { (hint) } }
             }
-        }
+        });
     }
 }
 
 /// A checkbox. The form has `NAME=true` if it is checked, and nothing otherwise: use `#[serde(default)]`.
-pub(crate) fn checkbox(name: &str, label: &str, is_checked: bool) -> Markup {
+pub(crate) fn checkbox(name: &str, label: &str, is_checked: bool) -> Html {
     html! { label.check { input type="checkbox" name=(name) value="true" checked[is_checked]; span { (label) } } }
 }
 
 /// A search with the parameter `q`, which the key `/` moves to. While the visitor types, the script replaces the
 /// element with the id `results_id`, and keeps the URL current. `more` are other fields of the same form.
-pub(crate) fn search_form(action: &str, label: &str, query: &str, results_id: &str, more: impl Render) -> Markup {
+pub(crate) fn search_form(action: &str, label: &str, query: &str, results_id: &str, more: impl ToHtml) -> Html {
     html! {
         form.toolbar role="search" action=(action) data-replace=(results_id) {
             input type="search" name="q" value=(query) aria-label=(label) placeholder=(label) autocomplete="off"

@@ -2,7 +2,7 @@
 //! HTML tables, and the pagination of long tables.
 use std::ops::Range;
 
-use maud::{Markup, Render, html};
+use maud::{Html, ToHtml, html};
 
 use crate::{format, urls};
 
@@ -37,7 +37,7 @@ impl<'a> Column<'a> {
 pub(crate) struct Table<'a> {
     caption: &'a str,
     columns: Vec<Column<'a>>,
-    rows: Vec<Markup>,
+    rows: Vec<Html>,
     sort_urls: Vec<String>,
     sorted_column: Option<usize>,
 }
@@ -59,7 +59,7 @@ impl<'a> Table<'a> {
         Self { sort_urls: urls.into(), sorted_column: Some(sorted_column), ..self }
     }
 
-    fn header(&self, index: usize, column: Column<'_>) -> Markup {
+    fn header(&self, index: usize, column: Column<'_>) -> Html {
         let order = (self.sorted_column == Some(index)).then_some(if index == 0 { "ascending" } else { "descending" });
         html! {
             th scope="col" class=[column.class] aria-sort=[order] {
@@ -69,7 +69,7 @@ impl<'a> Table<'a> {
     }
 
     /// Adds a row with one cell for each column. The first cell names the row.
-    pub(crate) fn row(&mut self, cells: impl IntoIterator<Item = Markup>) {
+    pub(crate) fn row(&mut self, cells: impl IntoIterator<Item = Html>) {
         self.rows.push(html! {
             tr {
                 @for (index, (column, cell)) in self.columns.iter().zip(cells).enumerate() {
@@ -84,7 +84,7 @@ impl<'a> Table<'a> {
     }
 
     /// Adds rows, see [`Self::row`].
-    pub(crate) fn rows<R: IntoIterator<Item = Markup>>(mut self, rows: impl IntoIterator<Item = R>) -> Self {
+    pub(crate) fn rows<R: IntoIterator<Item = Html>>(mut self, rows: impl IntoIterator<Item = R>) -> Self {
         for row in rows {
             self.row(row);
         }
@@ -92,15 +92,15 @@ impl<'a> Table<'a> {
     }
 }
 
-impl Render for Table<'_> {
-    fn render(&self) -> Markup {
-        html! {
+impl ToHtml for Table<'_> {
+    fn append_html_to(&self, output: &mut maud::Output) {
+        output.push(html! {
             table.table {
                 caption.unseen { (self.caption) }
                 thead { tr { @for (index, column) in self.columns.iter().enumerate() { (self.header(index, *column)) } } }
                 tbody { @for row in &self.rows { (row) } }
             }
-        }
+        });
     }
 }
 
@@ -124,7 +124,7 @@ impl Paging {
     }
 
     /// `1–50 of 1,204 topics`, and links to the pages beside it. `url` is that of the list without `page`.
-    pub(crate) fn links(self, url: &str, noun: &str) -> Markup {
+    pub(crate) fn links(self, url: &str, noun: &str) -> Html {
         let Range { start, end } = self.range();
         let page = |page: usize| urls::with_query(url, &[("page", &page.to_string())]);
         html! {

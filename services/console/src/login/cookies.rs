@@ -50,7 +50,7 @@ impl Cookie {
         };
         // Browsers share cookies between the ports of a host, and each port may have a console.
         let port = host.rsplit_once(':').and_then(|(_, port)| port.parse::<u16>().ok());
-        let port = port.map(|port| format!("-{port}")).unwrap_or_default();
+        let port = port.map_or_default(|port| format!("-{port}"));
         format!("{}{name}{port}", if is_loopback(host) { "" } else { "__Host-" })
     }
 
@@ -67,7 +67,7 @@ impl Cookie {
             Self::Browser => ("Strict", Some(BROWSER_TIMEOUT.as_secs())),
         };
         let max_age = if value.is_empty() { Some(0) } else { max_age };
-        let max_age = max_age.map(|seconds| format!("; Max-Age={seconds}")).unwrap_or_default();
+        let max_age = max_age.map_or_default(|seconds| format!("; Max-Age={seconds}"));
         let secure = if is_loopback(host) { "" } else { "; Secure" };
         (SET_COOKIE, format!("{}={value}; Path=/; HttpOnly; SameSite={same_site}{secure}{max_age}", self.name(host)))
     }

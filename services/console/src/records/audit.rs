@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use axum::extract::{Query, State};
 use axum::http::StatusCode;
-use maud::{Markup, Render as _, html};
+use maud::{Html, ToHtml as _, html};
 use odradek_admin::Error;
 use odradek_admin::audit::{self, AuditEvent, AuditEvents, AuditFilter, EVENT_TYPES, Unavailable};
 use odradek_admin::records::TopicMask;
@@ -125,7 +125,7 @@ async fn page(
     }))
 }
 
-fn form(filter: &AuditFilter, error: Option<&Error>) -> Markup {
+fn form(filter: &AuditFilter, error: Option<&Error>) -> Html {
     let types: Vec<_> = [("", "All")].into_iter().chain(EVENT_TYPES.map(|name| (name, name))).collect();
     let fields = [
         Field::text("topic", "Topic", &filter.topic),
@@ -146,7 +146,7 @@ fn form(filter: &AuditFilter, error: Option<&Error>) -> Markup {
     }
 }
 
-fn table(events: &[AuditEvent]) -> Markup {
+fn table(events: &[AuditEvent]) -> Html {
     let rows = events.iter().map(|event| {
         let (kind, name) = event.resource();
         [
@@ -167,10 +167,10 @@ fn table(events: &[AuditEvent]) -> Markup {
         Column::long("Resource"),
         Column::long("Result"),
     ];
-    Table::new("Audit events", columns).rows(rows).render()
+    Table::new("Audit events", columns).rows(rows).to_html()
 }
 
 /// A name that links to its own events.
-fn narrowing(parameter: &str, name: &str) -> Markup {
+fn narrowing(parameter: &str, name: &str) -> Html {
     html! { @if !name.is_empty() { (link(&urls::with_query(urls::AUDIT, &[(parameter, name)]), name)) } }
 }

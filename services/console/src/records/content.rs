@@ -6,7 +6,7 @@ use std::fmt::Write as _;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use jiff::Timestamp;
-use maud::{Markup, html};
+use maud::{Html, html};
 use odradek_admin::records::{Header, Record};
 
 use crate::format;
@@ -81,7 +81,7 @@ impl Content {
 }
 
 /// The content for a cell. Words that are not content, such as `null`, are badges.
-pub(super) fn inline(content: Option<&Content>) -> Markup {
+pub(super) fn inline(content: Option<&Content>) -> Html {
     let Some(content) = content else { return html! { span.badge { "null" } } };
     html! {
         @if content.size == 0 { span.badge { "empty" } }
@@ -108,7 +108,7 @@ pub(super) fn hex_dump(bytes: &[u8]) -> String {
 }
 
 /// The timestamp of a record, with milliseconds. One outside of the years 1970 to 9000 stays a number.
-pub(super) fn timestamp(unix_ms: i64) -> Markup {
+pub(super) fn timestamp(unix_ms: i64) -> Html {
     const YEAR_9000_MS: i64 = 221_845_392_000_000;
     match Timestamp::from_millisecond(unix_ms) {
         Ok(time) if (0..YEAR_9000_MS).contains(&unix_ms) => html! {
@@ -125,7 +125,7 @@ mod tests {
 
     #[test]
     fn null_empty_text_and_bytes_look_different() {
-        let cell = |text, is_base64, size| inline(Content::new(text, is_base64, size).as_ref()).0;
+        let cell = |text, is_base64, size| inline(Content::new(text, is_base64, size).as_ref()).into_string();
         assert_eq!(cell(None, false, None), r#"<span class="badge">null</span>"#);
         assert_eq!(cell(Some(""), false, None), r#"<span class="badge">empty</span>"#);
         assert_eq!(cell(Some("null<"), false, Some(9)), "<bdi>null&lt;</bdi>…");
@@ -139,7 +139,7 @@ mod tests {
             hex_dump(b"key\0\xff123z"),
             "0000 6b 65 79 00 ff 31 32 33 key..123\n0008 7a                      z\n"
         );
-        assert!(timestamp(1007).0.contains(">1970-01-01 00:00:01.007 UTC<"));
-        assert_eq!([-1, i64::MAX].map(|time| timestamp(time).0), ["–", "9223372036854775807"]);
+        assert!(timestamp(1007).into_string().contains(">1970-01-01 00:00:01.007 UTC<"));
+        assert_eq!([-1, i64::MAX].map(|time| timestamp(time).into_string()), ["–", "9223372036854775807"]);
     }
 }

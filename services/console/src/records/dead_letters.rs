@@ -7,7 +7,7 @@ use axum::extract::{Query, State};
 use axum::response::{IntoResponse as _, Response};
 use axum::{Extension, Form};
 use futures::FutureExt as _;
-use maud::{Markup, html};
+use maud::{Html, html};
 use odradek_admin::Error;
 use odradek_admin::queue::{self, PeekRequest, Peeked, PeekedJob};
 use odradek_admin::records::Filter;
@@ -148,7 +148,7 @@ async fn page(
     }))
 }
 
-fn filter_form(selection: &LetterSelection, error: Option<&str>) -> Markup {
+fn filter_form(selection: &LetterSelection, error: Option<&str>) -> Html {
     html! {
         form.form role="search" action="/group/dead-letters" {
             input type="hidden" name="name" value=(selection.name);
@@ -180,7 +180,7 @@ fn table(letters: &[PeekedJob]) -> Table<'static> {
     }))
 }
 
-fn redrive_form(console: &Console, selection: &LetterSelection) -> Markup {
+fn redrive_form(console: &Console, selection: &LetterSelection) -> Html {
     let filter = given(&selection.filter);
     html! {
         p { "A redrive writes the jobs to their topics again, so every group that reads those topics gets them." }

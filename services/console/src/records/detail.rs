@@ -5,7 +5,7 @@ use axum::extract::{Path, State};
 use axum::http::header::{CONTENT_DISPOSITION, CONTENT_TYPE};
 use axum::response::{IntoResponse as _, Response};
 use bytes::Bytes;
-use maud::{Markup, html};
+use maud::{Html, html};
 use odradek_admin::acl::Operation;
 use odradek_admin::records::{self, Masked, Record, RecordId, Token, TopicMask, WriterSchema};
 use odradek_admin::topic_name;
@@ -148,12 +148,12 @@ pub(super) async fn page(
     Ok(page.crumb(&name, urls::topic(&name)).actions(actions).body(body))
 }
 
-fn not_decoded(part: &str, reason: &str) -> Markup {
+fn not_decoded(part: &str, reason: &str) -> Html {
     notice(Tone::Warning, message(&format!("the {part} is not decoded: {reason}")))
 }
 
 /// The key or the value, as indented JSON, as text or as hex.
-fn part(label: &str, content: Option<Content>, schema: Option<WriterSchema>, topic: &str, record_url: &str) -> Markup {
+fn part(label: &str, content: Option<Content>, schema: Option<WriterSchema>, topic: &str, record_url: &str) -> Html {
     let name = label.to_lowercase();
     let id = format!("record-{name}");
     let content = match content {
@@ -205,7 +205,7 @@ fn part(label: &str, content: Option<Content>, schema: Option<WriterSchema>, top
     }
 }
 
-fn coloured(json: &str) -> Markup {
+fn coloured(json: &str) -> Html {
     if json.len() > COLOURED_BYTES {
         return html! { (json) };
     }
@@ -221,7 +221,7 @@ fn coloured(json: &str) -> Markup {
     }
 }
 
-fn headers(record: &Record) -> Markup {
+fn headers(record: &Record) -> Html {
     let count = record.header_count.unwrap_or(record.headers.len());
     let shown = &record.headers[..record.headers.len().min(MAX_HEADERS)];
     html! {

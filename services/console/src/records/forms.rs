@@ -10,7 +10,7 @@ use axum::http::HeaderMap;
 use axum::http::header::ACCEPT;
 use axum::response::{IntoResponse as _, Response};
 use axum::{Extension, Form};
-use maud::{Markup, html};
+use maud::{Html, html};
 use odradek_admin::acl::Operation;
 use odradek_admin::records::{self, Copied, CopyRequest, NewHeader, RecordId, WriteRequest, WrittenRecord};
 use odradek_admin::{Command, Error, topic_name};
@@ -144,7 +144,7 @@ impl Context {
     }
 
     /// The page of a form. `path` is the last segment of its URL.
-    fn page(&self, path: &str, label: &str, fields: &Markup, command: &str, failure: Option<&Failure>) -> Page {
+    fn page(&self, path: &str, label: &str, fields: &Html, command: &str, failure: Option<&Failure>) -> Page {
         let (url, back) = (urls::topic_page(&self.topic, path), urls::topic(&self.topic));
         let preview = format!("{url}/preview");
         let body = html! {

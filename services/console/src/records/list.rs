@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use axum::Extension;
 use axum::extract::{Path, Query as UrlQuery, State};
 use axum::response::{IntoResponse as _, Redirect, Response};
-use maud::{Markup, html};
+use maud::{Html, html};
 use odradek_admin::acl::Operation;
 use odradek_admin::overview::Survey;
 use odradek_admin::records::{Columns, Event, Progress, Query, Ranges, Reader, Record, Scope};
@@ -120,7 +120,7 @@ pub(super) async fn page(
 }
 
 /// The page lacks the records behind an open transaction.
-async fn transactions(caller: &Caller, topic: &str) -> Option<Markup> {
+async fn transactions(caller: &Caller, topic: &str) -> Option<Html> {
     let mut client = caller.client().await.ok()?;
     let mut survey = Survey::new(&mut client);
     let read = Box::pin(survey.long_transactions(Some(topic), format::now_ms()));
@@ -172,7 +172,7 @@ async fn search(reader: &mut Reader, deadline: Instant) -> Result<Vec<Record>, E
 }
 
 /// The form of the selection. `wrong` is the field that has an error.
-fn form(topic: &str, selection: &Selection, wrong: Option<&str>, error: &Markup) -> Markup {
+fn form(topic: &str, selection: &Selection, wrong: Option<&str>, error: &Html) -> Html {
     let field = |name: &str, label: &str, value: &str, placeholder: &str| {
         let is_wrong = wrong == Some(name);
         html! {
@@ -199,7 +199,7 @@ fn form(topic: &str, selection: &Selection, wrong: Option<&str>, error: &Markup)
     }
 }
 
-fn help(is_open: bool) -> Markup {
+fn help(is_open: bool) -> Html {
     let entries = [
         ("word \"two words\"", "The key, the value or a header contains the text. All terms must match."),
         ("key:ali", "The field contains the text. Fields are key, value, header.NAME, and members of JSON."),
@@ -222,7 +222,7 @@ fn help(is_open: bool) -> Markup {
 }
 
 /// Names the masks of a topic, if it has any.
-pub(super) fn mask_notice(options: &Options, topic: &TopicName) -> Markup {
+pub(super) fn mask_notice(options: &Options, topic: &TopicName) -> Html {
     let masks: Vec<_> = options.masks.iter().filter(|mask| mask.applies_to(topic)).collect();
     let text = html! {
         "This console masks " @for mask in &masks { code { (mask) } " " } "as " code { "***" }
@@ -232,7 +232,7 @@ pub(super) fn mask_notice(options: &Options, topic: &TopicName) -> Markup {
 }
 
 /// `panel.js` fills it.
-fn panel() -> Markup {
+fn panel() -> Html {
     html! {
         section #panel aria-labelledby="panel-title" tabindex="-1" hidden {
             div.title {
@@ -257,7 +257,7 @@ struct View<'a> {
 }
 
 impl View<'_> {
-    fn render(&self) -> Markup {
+    fn render(&self) -> Html {
         let stream = self.stream_url();
         let consume = match self.mode {
             Mode::Newest | Mode::Oldest if !self.found.records.is_empty() => {
@@ -308,7 +308,7 @@ impl View<'_> {
         urls::with_query(&url, &[("unread", &unread_parameter(&shown).unwrap_or_default())])
     }
 
-    fn decoding_notice(&self) -> Markup {
+    fn decoding_notice(&self) -> Html {
         let example = self
             .found
             .records
@@ -322,12 +322,12 @@ impl View<'_> {
                 format::count(unchecked, "record")
             ),
             Some((id, reason)) => format!("record {id} is not decoded: {reason}"),
-            None => return Markup::default(),
+            None => return Html::default(),
         };
         notice(Tone::Warning, message(&text))
     }
 
-    fn scope_notices(&self) -> Markup {
+    fn scope_notices(&self) -> Html {
         let Scope { partitions, key_partition, leaderless } = &self.found.scope;
         let all = Selection { all_partitions: true, ..self.selection.clone() }.url(&urls::topic(self.topic));
         html! {
@@ -350,7 +350,7 @@ impl View<'_> {
     }
 
     /// What was read and what was not, and the controls.
-    fn status(&self, stream: Option<&str>) -> Markup {
+    fn status(&self, stream: Option<&str>) -> Html {
         let Found { records, progress, unread, .. } = &self.found;
         let (count, is_done) = (format::count(records.len(), "record"), unread.is_empty() && self.mode != Mode::Tail);
         let (url, parameter) = (self.selection.url(&urls::topic(self.topic)), unread_parameter(unread));
@@ -393,7 +393,7 @@ impl View<'_> {
         }
     }
 
-    fn empty(&self) -> Markup {
+    fn empty(&self) -> Html {
         let Selection { from, partition, unread, .. } = self.selection;
         if self.mode == Mode::Search {
             empty_state("No record matches", "Text is compared with its case. Remove a term, or start earlier.")
@@ -405,7 +405,7 @@ impl View<'_> {
     }
 
     /// `records.js` draws the same rows.
-    fn table(&self) -> Markup {
+    fn table(&self) -> Html {
         let may_copy = self.options.allow_changes;
         let names = self.found.columns.names();
         let marks = serde_json::to_string(self.found.columns.marks()).unwrap_or_default();

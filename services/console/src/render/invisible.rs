@@ -46,9 +46,9 @@ mod tests {
     #[test]
     fn text_is_marked_within_a_bound_and_the_values_of_forms_stay() {
         let name = "a\u{202e}";
-        let page = html! { title { (name) } p { (name) } }.0;
+        let page = html! { title { (name) } p { (name) } }.into_string();
         assert_eq!(mark(page), "<title>a\u{fffd}</title><p>a<span data-invisible=\"U+202E\">\u{202e}</span></p>");
-        let form = html! { input value={ ">" (name) }; textarea name="b" { (name) } }.0;
+        let form = html! { input value={ ">" (name) }; textarea name="b" { (name) } }.into_string();
         assert_eq!(mark(form.clone()), form);
         assert_eq!(mark(name.repeat(2 * MAX_MARKS)).matches('\u{202e}').count(), MAX_MARKS);
     }

@@ -2,7 +2,7 @@
 //! Selects the topics that the list shows, and sorts them.
 use std::cmp::Reverse;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use odradek_admin::overview::TopicSummary;
 use schemars::JsonSchema;
 use serde::Deserialize;
@@ -88,7 +88,7 @@ impl Show {
 }
 
 /// A narrow screen has no column headers to click on.
-pub(super) fn controls(show: Show, sort: Sort) -> Markup {
+pub(super) fn controls(show: Show, sort: Sort) -> Html {
     html! {
         (Field::select("show", "Show", show.parameter(), &Show::CHOICES))
         (Field::select("sort", "Sort by", sort.parameter(), &Sort::CHOICES))

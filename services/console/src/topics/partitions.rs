@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 
 use axum::Extension;
 use axum::extract::{Path, Query, State};
-use maud::{Markup, html};
+use maud::{Html, html};
 use odradek_admin::acl::Operation as Right;
 use odradek_admin::overview::{MovingPartition, PartitionReplicas, ReplicaState, Survey, TopicPartitions};
 use odradek_admin::topic_name;
@@ -151,7 +151,7 @@ fn columns(topic: &TopicPartitions) -> BTreeSet<BrokerColumn<'_>> {
     used.chain(others).map(column).collect()
 }
 
-fn picture(topic: &TopicPartitions) -> Markup {
+fn picture(topic: &TopicPartitions) -> Html {
     let columns = columns(topic);
     let is_tiered = topic.partitions.iter().any(|partition| partition.tiered.is_some());
     let sizes: &[&str] = if is_tiered { &["Local", "Remote", "Not uploaded", "Upload lag"] } else { &["Size"] };
@@ -179,7 +179,7 @@ fn picture(topic: &TopicPartitions) -> Markup {
     }
 }
 
-fn row(partition: &PartitionReplicas, columns: &BTreeSet<BrokerColumn<'_>>, is_tiered: bool) -> Markup {
+fn row(partition: &PartitionReplicas, columns: &BTreeSet<BrokerColumn<'_>>, is_tiered: bool) -> Html {
     let has_leader = partition.replicas.iter().any(|replica| replica.state == ReplicaState::Leader);
     html! {
         tr {
@@ -236,17 +236,17 @@ mod tests {
 
     #[test]
     fn states_are_words() {
-        let text = picture(&topic(1, &[(0, ReplicaState::OutOfSync), (1, ReplicaState::Offline)])).0;
+        let text = picture(&topic(1, &[(0, ReplicaState::OutOfSync), (1, ReplicaState::Offline)])).into_string();
         assert!(["no leader", "Not in sync", "Offline", ">down<"].iter().all(|word| text.contains(word)), "{text}");
     }
 
     #[test]
     fn only_a_tiered_topic_has_the_columns_of_tiered_storage() {
         let mut topic = topic(1, &[(0, ReplicaState::Leader)]);
-        assert!(!picture(&topic).0.contains("Remote"));
+        assert!(!picture(&topic).into_string().contains("Remote"));
         topic.partitions[0].tiered =
             Some(TieredSizes { remote_bytes: Some(2048), pending_bytes: Some(7), pending_age_ms: Some(5000) });
-        let text = picture(&topic).0;
+        let text = picture(&topic).into_string();
         assert!([">Remote<", ">2.0 KiB<", ">7 B<", ">5 s<"].iter().all(|word| text.contains(word)), "{text}");
     }
 }

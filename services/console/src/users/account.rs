@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 //! The page of a user: what it may do, its ACLs and its quotas.
 use axum::extract::{Query, State};
-use maud::{Markup, html};
+use maud::{Html, html};
 use odradek_admin::access::{self, ALL_USERS, Access};
 use odradek_admin::acl::{Acl, WILDCARD};
 use serde::Deserialize;
@@ -50,7 +50,7 @@ pub(super) async fn page(
         .acls
         .as_ref()
         .map_or_else(|reason| section("ACLs", reason), |acls| acl_sections(acls, &principal, directory.may_change));
-    let quotas = directory.quotas.as_ref().map_or_else(Markup::clone, |quotas| {
+    let quotas = directory.quotas.as_ref().map_or_else(Html::clone, |quotas| {
         let applies = |user: Option<&str>| user.is_none_or(|user| user == name);
         let quotas: Vec<_> = quotas.iter().filter(|quota| quota_user(quota).is_some_and(applies)).collect();
         if quotas.is_empty() {
@@ -66,7 +66,7 @@ pub(super) async fn page(
     }))
 }
 
-fn acl_sections(acls: &[Acl], principal: &str, may_change: bool) -> Markup {
+fn acl_sections(acls: &[Acl], principal: &str, may_change: bool) -> Html {
     let own: Vec<_> = acls.iter().filter(|acl| acl.principal == principal || acl.principal == ALL_USERS).collect();
     let name = |entry: &Access| resources(entry.resource_type, entry.pattern_type, &entry.resource_name);
     html! {

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use axum::extract::{Query, State};
-use maud::{Markup, Render as _, html};
+use maud::{Html, ToHtml as _, html};
 use odradek_admin::access::ALL_USERS;
 use odradek_admin::acl::Acl;
 use odradek_admin::quota::Quota;
@@ -43,7 +43,7 @@ impl ListQuery {
     }
 
     /// One page of a list. `none` says how the list gets its first entry.
-    fn list<T>(&self, list: &str, noun: &str, entries: &[T], none: &str, table: impl Fn(&[T]) -> Markup) -> Markup {
+    fn list<T>(&self, list: &str, noun: &str, entries: &[T], none: &str, table: impl Fn(&[T]) -> Html) -> Html {
         if entries.is_empty() {
             let text = if self.q.trim().is_empty() { none } else { "The search has no match in this list." };
             return empty_state(&format!("No {noun}s"), text);
@@ -67,18 +67,18 @@ pub(super) async fn page(
     let directory = Directory::read(&console, &caller).await?;
     // Without the resources the page only lacks their marks. The forms read them again.
     let owners = console.owners().await.unwrap_or_default();
-    let accounts = directory.users.as_ref().map_or_else(Markup::clone, |_| {
+    let accounts = directory.users.as_ref().map_or_else(Html::clone, |_| {
         let accounts: Vec<_> = accounts(&directory).into_iter().filter(|(name, _)| query.matches(name)).collect();
         let none = "No user has a password, an ACL or a quota.";
         query.list("accounts", "account", &accounts, none, |accounts| account_table(accounts, &owners))
     });
-    let acls = directory.acls.as_ref().map_or_else(Markup::clone, |acls| {
+    let acls = directory.acls.as_ref().map_or_else(Html::clone, |acls| {
         let matches = |acl: &&Acl| query.matches(&acl.principal) || query.matches(&acl.resource_name);
         let acls: Vec<_> = acls.iter().filter(matches).collect();
         let none = "An ACL allows or denies an account an operation on topics, groups or the cluster.";
         query.list("acls", "ACL", &acls, none, |acls| acl_table(acls, directory.may_change))
     });
-    let quotas = directory.quotas.as_ref().map_or_else(Markup::clone, |quotas| {
+    let quotas = directory.quotas.as_ref().map_or_else(Html::clone, |quotas| {
         let matches =
             |it: &&Quota| it.entity.iter().any(|part| query.matches(part.name.as_deref().unwrap_or("default")));
         let quotas: Vec<_> = quotas.iter().filter(matches).collect();
@@ -123,7 +123,7 @@ fn accounts(directory: &Directory) -> BTreeMap<String, Account<'_>> {
     accounts
 }
 
-fn account_table(accounts: &[(String, Account<'_>)], owners: &Owners) -> Markup {
+fn account_table(accounts: &[(String, Account<'_>)], owners: &Owners) -> Html {
     let rows = accounts.iter().map(|(name, account)| {
         let is_owned = name.strip_prefix("User:").is_some_and(|name| owners.users.contains_key(name));
         let login = match account.mechanisms {
@@ -139,5 +139,5 @@ fn account_table(accounts: &[(String, Account<'_>)], owners: &Owners) -> Markup 
         ]
     });
     let columns = [Column::long("Account"), Column::long("Login"), Column::number("ACLs"), Column::number("Quota")];
-    Table::new("Accounts", columns).rows(rows).render()
+    Table::new("Accounts", columns).rows(rows).to_html()
 }

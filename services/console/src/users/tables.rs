@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 //! The tables shared by several of the pages about access control.
-use maud::{Markup, Render as _, html};
+use maud::{Html, ToHtml as _, html};
 use odradek_admin::access::{ALL_USERS, Access};
 use odradek_admin::acl::{Acl, Operation, PatternType, Permission, ResourceType, WILDCARD};
 use odradek_admin::quota::Quota;
@@ -19,7 +19,7 @@ pub(super) const USUAL_ACLS: &str =
     "A producer needs Write on its topic. A consumer needs Read on its topic and group.";
 
 /// What the ACLs cannot tell.
-pub(super) fn limits_of_acls() -> Markup {
+pub(super) fn limits_of_acls() -> Html {
     html! {
         p.hint {
             "This follows from the ACLs alone. The brokers' " code { "super.users" } " have full access, and with "
@@ -29,7 +29,7 @@ pub(super) fn limits_of_acls() -> Markup {
 }
 
 /// Says that a table ends after [`MAX_ROWS`] rows.
-pub(super) fn left_out(rows: usize) -> Markup {
+pub(super) fn left_out(rows: usize) -> Html {
     html! {
         @if rows > MAX_ROWS {
             p.muted { "These are the first " (MAX_ROWS) " of " (format::number(rows)) " rows. The API returns all." }
@@ -37,7 +37,7 @@ pub(super) fn left_out(rows: usize) -> Markup {
     }
 }
 
-pub(super) fn principal(principal: &str) -> Markup {
+pub(super) fn principal(principal: &str) -> Html {
     let url = urls::principal(principal);
     if principal == ALL_USERS {
         // The badge tells it from a user with this name.
@@ -47,7 +47,7 @@ pub(super) fn principal(principal: &str) -> Markup {
 }
 
 /// Resources in words: `Topic orders`, `Topics that begin with eu-`, `All topics`.
-pub(super) fn resources(resource_type: ResourceType, pattern: PatternType, name: &str) -> Markup {
+pub(super) fn resources(resource_type: ResourceType, pattern: PatternType, name: &str) -> Html {
     let noun = match resource_type {
         ResourceType::Cluster => return html! { "Cluster" },
         ResourceType::Topic => "Topic",
@@ -65,11 +65,11 @@ pub(super) fn resources(resource_type: ResourceType, pattern: PatternType, name:
     }
 }
 
-pub(super) fn host(host: &str) -> Markup {
+pub(super) fn host(host: &str) -> Html {
     html! { @if host == WILDCARD { span.muted { "any" } } @else { bdi { (host) } } }
 }
 
-pub(super) fn operations(operations: &[Operation]) -> Markup {
+pub(super) fn operations(operations: &[Operation]) -> Html {
     html! {
         @if operations.is_empty() { span.muted { (NONE) } }
         (operations.iter().map(|operation| operation.name()).collect::<Vec<_>>().join(", "))
@@ -77,7 +77,7 @@ pub(super) fn operations(operations: &[Operation]) -> Markup {
 }
 
 /// What ACLs amount to. `first` is the label of the first column, and `name` its content.
-pub(super) fn access_table(caption: &str, first: &str, entries: &[Access], name: fn(&Access) -> Markup) -> Markup {
+pub(super) fn access_table(caption: &str, first: &str, entries: &[Access], name: fn(&Access) -> Html) -> Html {
     let columns = [Column::long(first), Column::long("Allowed"), Column::long("Denied"), Column::text("From host")];
     let rows = entries.iter().take(MAX_ROWS).map(|entry| {
         let is_all = entry.allowed.len() > 1 && entry.allowed == entry.resource_type.operations();
@@ -91,7 +91,7 @@ pub(super) fn access_table(caption: &str, first: &str, entries: &[Access], name:
     html! { (Table::new(caption, columns).rows(rows)) (left_out(entries.len())) }
 }
 
-pub(super) fn acl_table(acls: &[&Acl], may_change: bool) -> Markup {
+pub(super) fn acl_table(acls: &[&Acl], may_change: bool) -> Html {
     let columns = [
         Column::long("Principal"),
         Column::text("Permission"),
@@ -126,7 +126,7 @@ pub(super) fn acl_table(acls: &[&Acl], may_change: bool) -> Markup {
     html! { (table) (left_out(acls.len())) }
 }
 
-pub(super) fn quota_table(quotas: &[&Quota]) -> Markup {
+pub(super) fn quota_table(quotas: &[&Quota]) -> Html {
     const RATES: [&str; 2] = ["producer_byte_rate", "consumer_byte_rate"];
     let columns = [
         Column::long("Applies to"),
@@ -154,7 +154,7 @@ pub(super) fn quota_table(quotas: &[&Quota]) -> Markup {
         let others: Vec<String> = others.map(|(name, limit)| format!("{name}={limit}")).collect();
         [entity, produce, consume, html! { @if others.is_empty() { span.muted { (NONE) } } (others.join(", ")) }]
     });
-    let table = Table::new("Quotas", columns).rows(rows).render();
+    let table = Table::new("Quotas", columns).rows(rows).to_html();
     html! { (table) (left_out(quotas.len())) p.hint { "Each limit applies on each broker." } }
 }
 

@@ -2,7 +2,7 @@
 //! The tab "Access" of a topic: which principals may read and write it.
 use axum::extract::{Path, Query, State};
 use axum::response::Redirect;
-use maud::{Markup, html};
+use maud::{Html, html};
 use odradek_admin::access::{self, ALL_USERS, Access};
 use odradek_admin::acl::{Acl, Operation, ResourceType, WILDCARD};
 use odradek_admin::{rights, topic_name};
@@ -53,7 +53,7 @@ pub(super) async fn page(
     Ok(Page::topic(&name, TopicTab::Access).subtitle(summary).actions(actions).body(body))
 }
 
-fn acl_sections(acls: &[Acl], topic: &str, own: Option<(&str, Markup)>, may_change: bool) -> Markup {
+fn acl_sections(acls: &[Acl], topic: &str, own: Option<(&str, Html)>, may_change: bool) -> Html {
     let entries = access::to_resource(acls, ResourceType::Topic, topic);
     let summary =
         [("May read", allowed(&entries, Operation::Read)), ("May write", allowed(&entries, Operation::Write))];
@@ -72,7 +72,7 @@ fn acl_sections(acls: &[Acl], topic: &str, own: Option<(&str, Markup)>, may_chan
 }
 
 /// The principals that may do an operation, with the exceptions that other entries make.
-fn allowed(entries: &[Access], operation: Operation) -> Markup {
+fn allowed(entries: &[Access], operation: Operation) -> Html {
     let (allowed, refused): (Vec<_>, Vec<_>) = entries.iter().partition(|entry| entry.allowed.contains(&operation));
     let is_exception = |entry: &&Access| {
         entry.denied.contains(&operation)

@@ -51,7 +51,7 @@ impl Place {
 
 /// The subject that stands for the whole context of this one: `:.east:`, or the empty name for the default context.
 pub(crate) fn scope_of(subject: &str) -> String {
-    context_of(subject).map(|name| format!(":.{name}:")).unwrap_or_default()
+    context_of(subject).map_or_default(|name| format!(":.{name}:"))
 }
 
 /// The subject without its context.

@@ -235,7 +235,7 @@ async fn max_id(registry: &Registry, version: &SubjectVersion) -> Result<Option<
 }
 
 async fn has_id(registry: &Registry, context: Option<&str>, id: i64) -> Result<bool, Error> {
-    let query = context.map(|name| format!("?subject=:.{}:", percent_encode(name))).unwrap_or_default();
+    let query = context.map_or_default(|name| format!("?subject=:.{}:", percent_encode(name)));
     Ok(if_found(registry.get::<Value>(&format!("/schemas/ids/{id}{query}")).await)?.is_some())
 }
 

@@ -272,7 +272,7 @@ impl Registry {
     /// Fails if the registry is unavailable or rejects the request, for example because the version does not exist or
     /// another schema refers to it.
     pub async fn delete(&self, subject: &str, version: Option<i32>, is_permanent: bool) -> Result<Vec<i32>, Error> {
-        let path = subject_path(subject) + &version.map(|number| format!("/versions/{number}")).unwrap_or_default();
+        let path = subject_path(subject) + &version.map_or_default(|number| format!("/versions/{number}"));
         let mut outcome = self.send(Method::DELETE, &path, &Value::Null).await;
         let was_deleted = matches!(&outcome, Err(Error::Refused { code, .. }) if ALREADY_DELETED.contains(code));
         if is_permanent && (outcome.is_ok() || was_deleted) {

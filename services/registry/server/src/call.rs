@@ -81,7 +81,7 @@ impl FromRequest<Arc<Instance>> for Call {
         // An earlier layer has read the body within its limits.
         let body = axum::body::to_bytes(body, usize::MAX).await.map_err(|error| malformed(error.to_string()))?;
         let query = query::parse(uri.query().unwrap_or_default())?;
-        let path_and_query = uri.path_and_query().map(ToString::to_string).unwrap_or_default();
+        let path_and_query = uri.path_and_query().map_or_default(ToString::to_string);
         Ok(Self {
             instance: Arc::clone(instance),
             permissions,

@@ -103,7 +103,7 @@ impl Store {
                 // A soft delete writes the version again. It must work even if the deleting account has no
                 // allowance left.
                 Some(key @ Key::Schema(subject, number)) if self.versions.get(subject, *number).is_some() => {
-                    self.charges.by_key.get(key).map(|(payer, _)| payer.clone()).unwrap_or_default()
+                    self.charges.by_key.get(key).map_or_default(|(payer, _)| payer.clone())
                 }
                 _ => account.clone(),
             };

@@ -31,7 +31,7 @@ pub(super) fn check(new: &Resolved, config: &Config, formats: &mut dyn Formats) 
 
 /// Reports each of the `fields` that `new` reserves, and each reservation of `previous` that `new` drops.
 pub(super) fn reservation_conflicts(new: &Schema, fields: &BTreeSet<String>, previous: Option<&Schema>) -> Vec<String> {
-    let (reserved, earlier) = (reserved_names(new), previous.map(reserved_names).unwrap_or_default());
+    let (reserved, earlier) = (reserved_names(new), previous.map_or_default(reserved_names));
     let dropped =
         earlier.difference(&reserved).map(|name| format!("The field '{name}' must stay in {RESERVED_PROPERTY}"));
     let used = fields

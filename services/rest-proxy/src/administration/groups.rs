@@ -225,7 +225,7 @@ impl Group {
                 current_offset,
                 log_end_offset,
                 lag: log_end_offset.saturating_sub(current_offset).max(0),
-                member: owners.get(&(topic, index)).copied().map(MemberIds::new).unwrap_or_default(),
+                member: owners.get(&(topic, index)).copied().map_or_default(MemberIds::new),
             });
         }
         lags.sort_by_key(|one| -one.lag);

@@ -107,7 +107,7 @@ impl Deliveries {
 
     /// Is cancelled when the last response is reported as lost.
     pub(super) fn loss(&self) -> CancellationToken {
-        self.last.as_ref().map(|last| last.report.lost.clone()).unwrap_or_default()
+        self.last.as_ref().map_or_default(|last| last.report.lost.clone())
     }
 
     /// Whether the last response must be repeated. Returns true only once for each loss.

@@ -43,7 +43,7 @@ impl Layout {
             leaders: leaders.collect(),
             // A topic only grows, but another broker may learn of that later.
             partition_count: old.map_or(0, |old| old.partition_count).max(found.partitions.len() as i32),
-            ends: old.map(|old| Arc::clone(&old.ends)).unwrap_or_default(),
+            ends: old.map_or_default(|old| Arc::clone(&old.ends)),
             is_stale: AtomicBool::new(false),
         }
     }

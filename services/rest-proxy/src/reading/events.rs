@@ -120,7 +120,7 @@ fn respond(body: Body) -> Response {
 }
 
 fn event(name: &str, id: Option<&EventId>, data: &Value) -> String {
-    format!("event: {name}\ndata: {data}\n{}\n", id.map(|id| format!("id: {id}\n")).unwrap_or_default())
+    format!("event: {name}\ndata: {data}\n{}\n", id.map_or_default(|id| format!("id: {id}\n")))
 }
 
 async fn stream_events(call: Call) -> Outcome {
@@ -400,7 +400,7 @@ impl Encoder for RecordEvents {
         match selected {
             Selected::Written => {
                 out.splice(..0, *b"data: ");
-                out.extend(self.id.as_ref().map(|id| format!("\nid: {id}")).unwrap_or_default().as_bytes());
+                out.extend(self.id.as_ref().map_or_default(|id| format!("\nid: {id}")).as_bytes());
                 out.extend(b"\n\n");
             }
             Selected::Excluded => {}

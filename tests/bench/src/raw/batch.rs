@@ -130,6 +130,8 @@ fn compress(records: Vec<u8>, codec: Codec) -> Result<Vec<u8>> {
             let mut encoder =
                 FrameEncoder::with_frame_info(FrameInfo::new().block_size(BlockSize::Max64KB), Vec::new());
             encoder.write_all(&records)?;
+            // Without this, a frame with one block would state the size of its content, which Java's frames never do.
+            encoder.flush()?;
             encoder.finish()?
         }
         // As a stream, so the frame does not state the size of its content.

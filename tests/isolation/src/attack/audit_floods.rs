@@ -109,7 +109,7 @@ impl AuditFlood {
             }
         };
         Counters::add(&COUNTERS.responses, 1);
-        *open = Some(connection).filter(|_| throttle_ms == 0);
+        *open = (throttle_ms == 0).then_some(connection);
         Ok(has_effect)
     }
 }

@@ -77,11 +77,8 @@ fn encode(entries: &[Entry]) -> Bytes {
 
 fn decode(bytes: &[u8]) -> Result<Vec<Entry>, Malformed> {
     let number = |bytes: &[u8]| u64::from_be_bytes(bytes.try_into().expect("8 bytes"));
-    let entries = bytes.chunks_exact(16);
-    if !entries.remainder().is_empty() {
-        return Err(Malformed);
-    }
-    Ok(entries.map(|entry| (number(&entry[..8]) as i64, number(&entry[8..]))).collect())
+    let (entries, []) = bytes.as_chunks::<16>() else { return Err(Malformed) };
+    Ok(entries.iter().map(|entry| (number(&entry[..8]) as i64, number(&entry[8..]))).collect())
 }
 
 fn position(entries: &[Entry]) -> LogPosition {

@@ -107,7 +107,7 @@ pub(crate) fn check_all<P: Debug>(
     );
     if let Some((seed, violation)) = failed.first_key_value() {
         let profile = profile_of(*seed);
-        let trace = violation.as_ref().map(|_| run(*seed, &profile, true).trace).unwrap_or_default();
+        let trace = violation.as_ref().map_or_default(|_| run(*seed, &profile, true).trace);
         let last = &trace[trace.len().saturating_sub(variable("ODRADEK_LINES").unwrap_or(60))..];
         let count = failed.len();
         panic!("{count} histories failed; seed {seed}: {violation:?}\n{profile:?}\n{}", last.join("\n"));

@@ -163,7 +163,7 @@ impl Script {
         let (state, kind, protocol) = (described.state.name(), &described.protocol_type, &described.protocol);
         writeln!(self.out, "  {group} {state} {kind:?}/{protocol:?}").expect("text");
         for member in described.members {
-            let instance = member.group_instance_id.map(|id| format!("@{id}")).unwrap_or_default();
+            let instance = member.group_instance_id.map_or_default(|id| format!("@{id}"));
             let (id, client, host) = (member.member_id, member.client_id, member.client_host);
             let assignment = show_assignment(&member.assignment);
             let metadata = member.metadata.len();
@@ -388,7 +388,7 @@ impl Script {
                     .members
                     .iter()
                     .map(|(m, error)| {
-                        let instance = m.group_instance_id.as_ref().map(|i| format!("@{i}")).unwrap_or_default();
+                        let instance = m.group_instance_id.as_ref().map_or_default(|i| format!("@{i}"));
                         format!("{}{instance} {}", m.member_id, outcome(*error))
                     })
                     .collect();
@@ -475,7 +475,7 @@ fn describe(record: &JournalRecord) -> String {
             None => format!("{group}/{topic}-{partition} tombstone"),
             Some(value) => {
                 let value = decode_offset_value(value).expect("our own value");
-                let expiry = value.expire_timestamp.map(|time| format!(" until {time}")).unwrap_or_default();
+                let expiry = value.expire_timestamp.map_or_default(|time| format!(" until {time}"));
                 format!("{group}/{topic}-{partition} = {} at {}{expiry}", value.offset, value.commit_timestamp)
             }
         },

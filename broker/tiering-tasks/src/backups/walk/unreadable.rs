@@ -48,7 +48,7 @@ impl Walk<'_> {
         }
         let (key, Uncovered { holes, advice }) =
             (partition.key, self.copy_fallbacks(partition, offset..name.base).await?);
-        let advice = advice.map(|sentence| format!(". {sentence}")).unwrap_or_default();
+        let advice = advice.map_or_default(|sentence| format!(". {sentence}"));
         let defect = format!("no readable list leads to these offsets, since {error}{advice}");
         for hole in holes {
             // The names of the lost objects are unknown, so a single object stands for each hole in the target. If the last one is

@@ -48,7 +48,7 @@ impl Search<'_> {
         let damaged = damaged_heads.iter().copied().find(is_head);
         let base = damaged.map_or(last.name.base, |name| name.base);
         let earlier = self.find_earlier_object(&last.name, log_start.0 + 1..=base, &epochs).await?;
-        let before = earlier.as_ref().map(|footer| footer.entry).unwrap_or_default();
+        let before = earlier.as_ref().map_or_default(|footer| footer.entry);
         let name = damaged.unwrap_or(ObjectName {
             leader_epoch: epochs.latest().unwrap_or(0).max(before.name.leader_epoch),
             previous: if before.name.end == base { before.name.id } else { 0 },

@@ -158,7 +158,7 @@ pub fn plan_with_clients(
     let clients = planner.publish(&of_clients, &valid.clients_ca, clients);
     let present =
         planner.writer.check_kept(secrets.get(&of_clients.certificates)).ok().flatten().and_then(TrustBundle::read);
-    let mut dropped_for_clients = present.map(|bundle| bundle.certificates).unwrap_or_default();
+    let mut dropped_for_clients = present.map_or_default(|bundle| bundle.certificates);
     dropped_for_clients.retain(|former| {
         let is_kept =
             |ca: &PublishedAuthority| ca.bundle.certificates.iter().any(|kept| kept.is_same_authority(former));

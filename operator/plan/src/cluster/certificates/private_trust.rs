@@ -45,7 +45,7 @@ impl Planner<'_> {
         let name = names::private_trust(&self.valid.name);
         let live = self.secrets.get(&name);
         self.writer.check_owned(live)?;
-        let known_keys = live.map(operator_keys).unwrap_or_default();
+        let known_keys = live.map_or_default(operator_keys);
         // The CAs above those that sign for brokers are not trusted here.
         let issued: Vec<Vec<Certificate>> =
             issued.iter().map(|chain| chain.iter().take(1).cloned().collect()).collect();

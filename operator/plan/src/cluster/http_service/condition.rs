@@ -54,14 +54,14 @@ pub fn has_secret(user: &User) -> bool {
 
 /// The condition while the service's User does not work; `None` if it does.
 pub fn of_user(kind: ServiceKind, user: &User) -> Option<NewCondition> {
-    let all = user.status.as_ref().map(|status| status.conditions.as_slice()).unwrap_or_default();
+    let all = user.status.as_ref().map_or_default(|status| status.conditions.as_slice());
     let current =
         |type_| conditions::find(all, type_).filter(|found| found.observed_generation == user.metadata.generation);
     let is_true = |type_| current(type_).is_some_and(|found| found.status == "True");
     if is_true("Ready") && has_secret(user) {
         return None;
     }
-    let cause = current("Ready").map(|ready| format!(": {}", ready.message)).unwrap_or_default();
+    let cause = current("Ready").map_or_default(|ready| format!(": {}", ready.message));
     let reason = if is_true("Stalled") { "UserStalled" } else { WAITING_FOR_USER };
     Some(not_ready(kind, reason, format!("User {} is not ready{cause}", user.name_any())))
 }

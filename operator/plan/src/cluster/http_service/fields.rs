@@ -64,7 +64,7 @@ pub(super) fn validate(
         resources: workload.resources.as_ref().map(requirements),
         pod: PodTemplate {
             options: given.options,
-            image_pull_secrets: of_brokers.map(|pod| pod.image_pull_secrets.clone()).unwrap_or_default(),
+            image_pull_secrets: of_brokers.map_or_default(|pod| pod.image_pull_secrets.clone()),
             ..PodTemplate::default()
         },
         additions,

@@ -31,7 +31,7 @@ pub(super) fn status(
             .pods
             .iter()
             .all(|(id, pod)| observed.config_maps.get(id).is_some_and(|file| build::has_config(pod, file)));
-    let earlier = previous.filter(|_| !is_certain).map(|previous| previous.super_users).unwrap_or_default();
+    let earlier = previous.filter(|_| !is_certain).map_or_default(|previous| previous.super_users);
     let of_spec = valid.authorization.iter().flat_map(|spec| &spec.super_users).map(String::as_str);
     let principals = found.iter().flatten().flat_map(|list| list.split_terminator(';')).chain(of_spec);
     let names = principals.map(|principal| principal.strip_prefix("User:").unwrap_or(principal).to_owned());

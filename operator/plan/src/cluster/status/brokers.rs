@@ -107,7 +107,7 @@ pub(super) fn condition(cluster: &Cluster, valid: &ValidatedCluster, brokers: &[
         .filter(|broker| !broker.ready && broker.state.as_deref() != Some("Retiring"))
         .take(5)
         .map(|broker| {
-            let reason = broker.blocked_by.as_deref().map(|reason| format!(" ({reason})")).unwrap_or_default();
+            let reason = broker.blocked_by.as_deref().map_or_default(|reason| format!(" ({reason})"));
             format!("broker {} is {}{reason}", broker.id, broker.state.as_deref().unwrap_or("Missing"))
         })
         .collect();

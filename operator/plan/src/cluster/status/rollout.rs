@@ -69,7 +69,7 @@ fn settings_to_restart(previous: &ClusterStatus, valid: &ValidatedCluster, repor
 
 /// Why brokers are not ready although nothing prevents it: they start, get another spec, or have failed.
 fn progress(previous: &ClusterStatus, report: &ReconcileReport) -> &'static str {
-    let before = previous.rollout.as_ref().map(|before| before.reason.as_str()).unwrap_or_default();
+    let before = previous.rollout.as_ref().map_or_default(|before| before.reason.as_str());
     let is_new = |broker: &BrokerState| previous.brokers.iter().all(|known| known.id != broker.id);
     if previous.version.is_none() {
         "Creating"

@@ -119,7 +119,7 @@ impl WireKafka {
             EntityData { entity_type: Text::from_static(EntityType::User.name()), entity_name: Some(Text::from(name)) };
         let ops = quotas.iter().map(|(key, value)| OpData {
             key: Text::from_static(key.name()),
-            value: value.map(QuotaValue::get).unwrap_or_default(),
+            value: value.map_or_default(QuotaValue::get),
             remove: value.is_none(),
         });
         let request = AlterClientQuotasRequest {

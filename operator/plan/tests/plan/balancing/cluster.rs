@@ -169,7 +169,7 @@ impl Partition {
         // The leader's meter is the first one.
         if self.meters.first().is_none_or(|meter| meter.broker != self.leader) {
             let known = self.meters.iter().position(|meter| meter.broker == self.leader);
-            let meter = known.map(|at| self.meters.remove(at)).unwrap_or_default();
+            let meter = known.map_or_default(|at| self.meters.remove(at));
             self.meters.insert(0, Meter { broker: self.leader, is_taken_over: !self.meters.is_empty(), ..meter });
         }
         let (written, read) = (self.written * (1.0 + self.noise), self.read * (1.0 + self.noise));

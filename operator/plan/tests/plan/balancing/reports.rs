@@ -89,7 +89,7 @@ fn add_topic(cluster: &Cluster, partitions: &[Partition], loads: &mut [LoadRepor
     let first = &partitions[0];
     let settings = TopicLoadReport {
         name: (&*first.topic).into(),
-        leader_rack: first.zone.map(rack_name).unwrap_or_default().into(),
+        leader_rack: first.zone.map_or_default(rack_name).into(),
         is_pinned: first.is_pinned,
         ..TopicLoadReport::default()
     };

@@ -34,7 +34,7 @@ pub(super) const SCENARIOS: &[(PlantedBug, Scenario, &str)] = &[
 #[test]
 fn each_planted_bug_is_found_in_a_scenario_that_passes_without_it() {
     for (bug, scenario, symptom) in SCENARIOS {
-        let failure = |outcome: Result<Run>| outcome.err().map(|error| format!("{error:#}")).unwrap_or_default();
+        let failure = |outcome: Result<Run>| outcome.err().map_or_default(|error| format!("{error:#}"));
         assert_eq!(failure(scenario()), "", "the scenario for {bug:?} fails without the bug");
         let found = failure(Planted::everywhere(*bug, scenario));
         assert!(found.contains(symptom), "{bug:?} was not found: {found}");

@@ -127,8 +127,7 @@ async fn check_connect(connect: &Value, now: &Snapshot) -> Result<()> {
     let mut pod = workers["spec"]["template"].take();
     pod["metadata"]["namespace"] = json!(now.namespaces.name(Namespace::Tenant));
     let files = volumes::files(&pod, &now.secrets, &[])?;
-    let read =
-        |path: &str| files.get(path).map(|bytes| String::from_utf8_lossy(bytes).into_owned()).unwrap_or_default();
+    let read = |path: &str| files.get(path).map_or_default(|bytes| String::from_utf8_lossy(bytes).into_owned());
     let login = Credential::of_files(|file| read(&format!("/secrets/{WORKERS}/{file}")));
     let protocol = match () {
         () if !login.certificate.is_empty() => "SSL",

@@ -172,7 +172,7 @@ impl<'a> Resources<'a> {
         if let Some(known) = self.entered.get(&(outer, place.resource)) {
             return Ok(*known);
         }
-        let inherited = outer.map(|index| self.scopes[index].clone()).unwrap_or_default();
+        let inherited = outer.map_or_default(|index| self.scopes[index].clone());
         budget.spend_bytes(own.keys().chain(inherited.keys()).map(|name| 2 * ENTRY_BYTES + name.len()).sum())?;
         let mut inner = outer;
         // An anchor with a unique name replaces no other anchor. Scopes for such anchors would multiply the nodes by

@@ -122,7 +122,7 @@ impl Comparison<'_> {
     }
 
     fn report_field(&mut self, rule: Rule, message: &MessageType, field: &FieldType) -> Result<(), Error> {
-        let oneof = field.oneof.map(|index| format!("/{}", message.oneofs[index])).unwrap_or_default();
+        let oneof = field.oneof.map_or_default(|index| format!("/{}", message.oneofs[index]));
         self.report(rule, message.local_name(), &format!("{oneof}/{}", field.number))
     }
 

@@ -72,7 +72,7 @@ impl Monitor {
         let client = self.brokers.client().await?;
         if log.cluster_id.get().is_none() {
             let id = client.metadata(Some(&[])).await?.cluster_id;
-            log.cluster_id.get_or_init(|| id.map(String::from).unwrap_or_default());
+            log.cluster_id.get_or_init(|| id.map_or_default(String::from));
         }
         let topic = match self.partition.locate(client).await {
             // A broker with old metadata responds in the same way, so this problem can end.

@@ -330,7 +330,7 @@ impl Connection {
             min_bytes: 1,
             isolation_level: (isolation == Isolation::ReadCommitted).into(),
             topics: vec![FetchTopic { topic_id: key.topic.0, partitions, ..FetchTopic::default() }],
-            rack_id: rack.map(rack_name).unwrap_or_default().into(),
+            rack_id: rack.map_or_default(rack_name).into(),
             ..FetchRequest::default()
         };
         let results = self.call(request, FetchRequest::MAX_VERSION).await?.responses.pop()?.partitions;

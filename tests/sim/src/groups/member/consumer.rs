@@ -39,7 +39,7 @@ impl Protocol for ConsumerProtocol {
         let (is_full, sent) = (sent.is_none(), sent.as_ref());
         let absent = (0..self.absent_topics).map(|index| Arc::from(format!("absent-{index}")));
         let all_names = || names.iter().copied().map(Arc::from).chain(absent).collect();
-        let regex = || prefix.map(|prefix| format!("{prefix}.*")).unwrap_or_default().into();
+        let regex = || prefix.map_or_default(|prefix| format!("{prefix}.*")).into();
         let request = ConsumerHeartbeat {
             rebalance_timeout_ms: is_full.then_some(REBALANCE_TIMEOUT_MS as i32),
             topic_names: sent.is_none_or(|sent| sent.names != *names).then(all_names),

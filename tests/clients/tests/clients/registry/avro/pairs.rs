@@ -199,7 +199,7 @@ impl Generator {
             0..5 => field_type.default,
             _ => None,
         };
-        let default = default.map(|default| format!(r#""default":{default}"#)).unwrap_or_default();
+        let default = default.map_or_default(|default| format!(r#""default":{default}"#));
         let order = self.pick(random, &["", "", "", r#""order":"ascending""#, r#""order":"IGNORE""#]);
         Some(self.make_object(random, &[&naming, &format!(r#""type":{}"#, field_type.text), &default, order]))
     }

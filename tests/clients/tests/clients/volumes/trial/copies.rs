@@ -111,7 +111,7 @@ impl Trial<'_> {
             let mut lost = lost_offsets(&copies, looks_outdated).split_off(&start);
             let is_unlinked = target.ends_with('/') || (target.ends_with("/last.log") && *damage == Damage::Delete);
             if is_unlinked && case.victims == case.brokers && (case.start, case.load) == (Start::Running, Load::Busy) {
-                lost.extend(lost.last().map(|last| *last..last + UNNOTICED_RECORDS).unwrap_or_default());
+                lost.extend(lost.last().map_or_default(|last| *last..last + UNNOTICED_RECORDS));
             }
             all_lost.extend((!lost.is_empty()).then(|| (topic.to_owned(), lost)));
         }

@@ -125,7 +125,7 @@ impl World {
                 None => Some((ViolationKind::ReplicaNotInSync, "has no open replica with a tiered state")),
             };
             if let Some((kind, problem)) = problem {
-                let replica = facts.as_ref().map(describe_replica).unwrap_or_default();
+                let replica = facts.as_ref().map_or_default(describe_replica);
                 let reason = format!("{problem}: {replica}; committed: {}", describe_state(&state));
                 return Err(self.with_replica(id, key, Violation::new(kind, reason)));
             }
