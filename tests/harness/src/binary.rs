@@ -80,11 +80,11 @@ fn find_or_build(name: &str, variable: &str) -> Result<PathBuf> {
         ensure!(path.is_file(), "{variable} is {}, which is not a file", path.display());
         return Ok(path);
     }
-    // target/PROFILE/PROGRAM, or target/PROFILE/deps/PROGRAM for tests.
+    // target/PROFILE/PROGRAM, or target/PROFILE/build/PACKAGE/HASH/out/PROGRAM for tests.
     let program = std::env::current_exe()?;
     let mut folder = program.parent().context("a program is in a folder")?;
-    if folder.ends_with("deps") {
-        folder = folder.parent().context("deps is in a folder")?;
+    if folder.ends_with("out") {
+        folder = folder.ancestors().nth(4).context("a test is below the folder of a profile")?;
     }
     let profile = match folder.file_name().and_then(|name| name.to_str()) {
         Some("debug") => "dev",

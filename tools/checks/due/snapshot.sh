@@ -22,6 +22,11 @@ checkout() {
   git clean --quiet -ffdx --exclude=/target --exclude=/tests/fuzz/corpus
 }
 
+# last_build DIRECTORY: the time at which Cargo last began a compilation in the directory of this profile, in seconds; 0 if never.
+last_build() {
+  { echo 0 && find "$1" -maxdepth 5 -name invoked.timestamp -printf '%Ts\n'; } | sort -n | tail -n 1
+}
+
 # The build need not match the commit: tools/checks/cargo compares the content of the sources before it reuses a crate. It
 # also compares the times and sizes of libraries, so the copy must keep them. Its file checkout.lock lies outside of the
 # profiles, so the copy gets a lock of its own, and the two checkouts can build at the same time.
@@ -29,8 +34,8 @@ builds() {
   local target="$1" copy="$2" renew="${3:-}" profile
   mkdir -p "$copy"
   for profile in debug release dist; do
-    [ -d "$target/$profile/deps" ] || continue
-    [[ ! -d "$copy/$profile" || (-n "$renew" && "$target/$profile/deps" -nt "$copy/$profile/deps") ]] || continue
+    [ -d "$target/$profile/build" ] || continue
+    [[ ! -d "$copy/$profile" || (-n "$renew" && "$(last_build "$target/$profile")" -gt "$(last_build "$copy/$profile")") ]] || continue
     echo "copying $target/$profile as soon as Cargo does not use it"
     # Only a complete copy gets its final name.
     rm -rf "$copy.new"

@@ -315,7 +315,8 @@ class RunnerTest(unittest.TestCase):
 
     def test_the_build_is_copied_and_renewed_after_a_change(self):
         original, copy = self.out / "target/debug", self.cache / "due/target/debug"
-        for name in "deps/crate", "incremental/state":
+        built = "build/crate/hash/fingerprint/invoked.timestamp"
+        for name in built, "incremental/state":
             self.write(original / name, "first")
         self.checks = [check("a", build='touch "$CARGO_TARGET_DIR/debug/own"')]
         # A build of the user holds this lock. It must neither delay the copy nor reach it.
@@ -323,15 +324,15 @@ class RunnerTest(unittest.TestCase):
             fcntl.flock(lock, fcntl.LOCK_SH)
             self.run_due()
         self.assertFalse(copy.with_name("checkout.lock").exists())
-        self.assertEqual((copy / "deps/crate").stat().st_mtime_ns, (original / "deps/crate").stat().st_mtime_ns)
+        self.assertEqual((copy / built).stat().st_mtime_ns, (original / built).stat().st_mtime_ns)
         self.assertEqual([(copy / "incremental").exists(), (copy / "own").exists(), (original / "own").exists()], [False, True, False])
-        self.write(original / "deps/crate", "second")
-        os.utime(original / "deps", (time.time() + 10,) * 2)
+        self.write(original / built, "second")
+        os.utime(original / built, (time.time() + 10,) * 2)
         self.run_due()
-        self.assertEqual((copy / "deps/crate").read_text(), "first")
+        self.assertEqual((copy / built).read_text(), "first")
         self.commit("second")
         self.run_due()
-        self.assertEqual((copy / "deps/crate").read_text(), "second")
+        self.assertEqual((copy / built).read_text(), "second")
 
     def test_only_measurements_keep_their_priority(self):
         self.checks = [check(name, f'nice >"$OUT/{name}"; {PASS}', needs_idle_machine=name == "speed") for name in ("other", "speed")]

@@ -232,8 +232,8 @@ fn a_rebuilt_library_is_noticed_after_the_clock_was_set_back() {
     let machine = Machine::new();
     let checkout = machine.checkout("first");
     checkout.expect(ORIGINAL, 2);
-    for entry in fs::read_dir(checkout.target.join("debug/deps")).unwrap().map(Result::unwrap) {
-        if entry.file_name().to_string_lossy().starts_with("odradek_program") {
+    for unit in fs::read_dir(checkout.target.join("debug/build/odradek-program")).unwrap().map(Result::unwrap) {
+        for entry in fs::read_dir(unit.path().join("out")).unwrap().map(Result::unwrap) {
             File::open(entry.path()).unwrap().set_modified(SystemTime::now() + Duration::from_hours(1)).unwrap();
         }
     }
