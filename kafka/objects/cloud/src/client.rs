@@ -360,6 +360,8 @@ impl BackendParts<'_> {
         if let Some(endpoint) = self.endpoint {
             builder = builder.with_base_url(endpoint);
         }
+        // Batch requests belong to Google's JSON API, which compatible servers may lack. Our checks of responses know only the XML API.
+        let builder = builder.with_disable_bulk_delete(true);
         let builder = builder.with_bucket_name(self.bucket).with_client_options(ClientOptions::new());
         Ok(Box::new(builder.with_retry(no_retries()).with_http_connector(self.transport).build()?))
     }
