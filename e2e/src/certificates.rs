@@ -33,13 +33,21 @@ fn authority_parameters(name: &str) -> Result<CertificateParams> {
 impl Authority {
     pub fn generate() -> Result<Self> {
         let parameters = authority_parameters("odradek-e2e")?;
-        Ok(Self { issuer: CertifiedIssuer::self_signed(parameters, KeyPair::generate()?)? })
+        Ok(Self {
+            issuer: CertifiedIssuer::self_signed(parameters, KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?)?,
+        })
     }
 
     /// An authority whose certificate this one signs.
     pub fn sign_authority(&self, name: &str) -> Result<Self> {
         let parameters = authority_parameters(name)?;
-        Ok(Self { issuer: CertifiedIssuer::signed_by(parameters, KeyPair::generate()?, &self.issuer)? })
+        Ok(Self {
+            issuer: CertifiedIssuer::signed_by(
+                parameters,
+                KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?,
+                &self.issuer,
+            )?,
+        })
     }
 
     /// The private key of the authority, PEM.
@@ -76,7 +84,7 @@ impl Authority {
         }
         parameters.key_usages = vec![KeyUsagePurpose::DigitalSignature];
         parameters.extended_key_usages = vec![purpose];
-        let key = KeyPair::generate()?;
+        let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?;
         let certificate = parameters.signed_by(&key, &self.issuer)?;
         Ok(Identity { certificate: certificate.pem(), key: key.serialize_pem() })
     }
@@ -95,7 +103,7 @@ pub fn sign_briefly(authority: &Identity, key: &str, hosts: Vec<String>, validit
 
 /// A key pair for the tokens of service accounts: (private, public), PEM.
 pub fn token_keys() -> Result<(String, String)> {
-    let key = KeyPair::generate()?;
+    let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?;
     Ok((key.serialize_pem(), key.public_key_pem()))
 }
 

@@ -64,7 +64,7 @@ impl CertificateFiles {
             return Ok(files);
         }
         std::fs::create_dir_all(folder).with_context(|| format!("cannot create {}", folder.display()))?;
-        let key = KeyPair::generate()?;
+        let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?;
         let authority_key = key.serialize_pem();
         let issuer = CertifiedIssuer::self_signed(authority_parameters()?, key)?;
         sign_broker(&issuer, hosts)?;
@@ -95,7 +95,7 @@ fn sign(
     parameters.distinguished_name.push(DnType::CommonName, name);
     parameters.key_usages = vec![KeyUsagePurpose::DigitalSignature];
     parameters.extended_key_usages = vec![purpose];
-    let key = KeyPair::generate()?;
+    let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?;
     Ok((parameters.signed_by(&key, issuer)?.pem(), key.serialize_pem()))
 }
 

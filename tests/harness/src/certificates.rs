@@ -42,12 +42,19 @@ pub struct Ca(CertifiedIssuer<'static, KeyPair>);
 impl Ca {
     /// A root CA with this common name.
     pub fn new(name: &str) -> Result<Self> {
-        Ok(Self(CertifiedIssuer::self_signed(ca_parameters(name)?, KeyPair::generate()?)?))
+        Ok(Self(CertifiedIssuer::self_signed(
+            ca_parameters(name)?,
+            KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?,
+        )?))
     }
 
     /// An intermediate CA below this one.
     pub fn sign_ca(&self, name: &str) -> Result<Self> {
-        Ok(Self(CertifiedIssuer::signed_by(ca_parameters(name)?, KeyPair::generate()?, &self.0)?))
+        Ok(Self(CertifiedIssuer::signed_by(
+            ca_parameters(name)?,
+            KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?,
+            &self.0,
+        )?))
     }
 
     /// The certificate of the CA itself.
@@ -66,7 +73,7 @@ impl Ca {
                 parameters.not_after = date_time_ymd(2001, 1, 1);
             }
         }
-        let key = KeyPair::generate()?;
+        let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?;
         Ok(Identity { certificate: parameters.signed_by(&key, &self.0)?.pem(), key: key.serialize_pem() })
     }
 }

@@ -52,12 +52,15 @@ fn sequence(content: &[u8]) -> Vec<u8> {
 
 impl Identity {
     fn root(parameters: CertificateParams) -> Self {
-        let key = KeyPair::generate().unwrap();
+        let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
         Self { der: parameters.self_signed(&key).unwrap().der().to_vec(), parameters, key }
     }
 
     fn issue(&self, parameters: CertificateParams) -> Self {
-        let (key, issuer) = (KeyPair::generate().unwrap(), Issuer::from_params(&self.parameters, &self.key));
+        let (key, issuer) = (
+            KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap(),
+            Issuer::from_params(&self.parameters, &self.key),
+        );
         Self { der: parameters.signed_by(&key, &issuer).unwrap().der().to_vec(), parameters, key }
     }
 
@@ -157,7 +160,10 @@ fn version_1_and_its_issuers_must_be_valid_now() {
 fn a_client_must_have_the_key_of_its_certificate() {
     let root = Identity::root(authority("root"));
     for owner in [root.issue_version_1(named("orders")), root.issue(authority("orders"))] {
-        root.check(&[&Identity { key: KeyPair::generate().unwrap(), ..owner }], "BadSignature");
+        root.check(
+            &[&Identity { key: KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap(), ..owner }],
+            "BadSignature",
+        );
     }
 }
 

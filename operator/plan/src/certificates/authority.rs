@@ -61,7 +61,7 @@ impl GeneratedAuthority {
         settings: &AuthoritySettings,
         now: Timestamp,
     ) -> Result<Self, CertificateError> {
-        let create = || self_sign(&KeyPair::generate()?, settings, now);
+        let create = || self_sign(&KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?, settings, now);
         let Some(mut authority) = present else {
             let current = create()?;
             // A lost key is replaced at once. Otherwise the next update would replace the new one too.

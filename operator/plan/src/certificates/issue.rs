@@ -77,7 +77,7 @@ pub fn check_key(certificate: &Certificate, key: &str) -> Result<(), Certificate
 /// # Errors
 /// Fails if the cryptography library cannot generate a key pair.
 pub fn generate_key() -> Result<String, CertificateError> {
-    Ok(KeyPair::generate()?.serialize_pem())
+    Ok(KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?.serialize_pem())
 }
 
 /// The public key that belongs to a private one, both in PEM.

@@ -163,3 +163,10 @@ fn hosts_are_read_back_as_they_were_requested() {
     let hosts: BTreeSet<String> = first(&sign(&authority.current, &wanted, on_day(0)).unwrap()).hosts;
     assert_eq!(hosts, wanted.hosts);
 }
+
+/// The default of the library has changed once already.
+#[test]
+fn keys_are_on_the_curve_p_256() {
+    let key = KeyPair::from_pem(&generate_key().unwrap()).unwrap();
+    assert_eq!(key.algorithm(), &rcgen::PKCS_ECDSA_P256_SHA256);
+}
