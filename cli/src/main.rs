@@ -192,15 +192,14 @@ fn parse() -> Arguments {
 }
 
 fn main() -> ExitCode {
-    let outcome = run(parse());
-    let failure = outcome.as_ref().err().filter(|error| !error.is::<ClosedOutput>());
-    let last_line = failure.map(|error| format!("odradek: {}\n", plugin::adapt(next_steps::message(error))));
-    odradek_assembly::logging::finish(last_line.as_deref());
-    let error = match outcome {
-        Ok(code) => return code,
-        Err(error) if error.is::<ClosedOutput>() => return ExitCode::SUCCESS,
-        Err(error) => error,
+    let error = match run(parse()) {
+        Err(error) if !error.is::<ClosedOutput>() => error,
+        outcome => {
+            odradek_assembly::logging::finish(None);
+            return outcome.unwrap_or(ExitCode::SUCCESS);
+        }
     };
+    odradek_assembly::logging::finish(Some(&format!("odradek: {}\n", plugin::adapt(next_steps::message(&error)))));
     let is_invalid = matches!(error.downcast_ref(), Some(odradek_admin::Error::Invalid { .. }));
     if is_invalid || error.is::<UsageError>() { ExitCode::from(USAGE) } else { ExitCode::FAILURE }
 }
