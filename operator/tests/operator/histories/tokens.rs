@@ -46,7 +46,7 @@ impl Issuers {
         }
     }
 
-    /// The token of a person who is in one group.
+    /// Returns an access token whose claim `groups` contains only this group.
     pub(super) fn of_person(&self, group: &str) -> Result<String> {
         self.people.token_with(&json!({"sub": format!("{group}@example.com"), "groups": [group]}))
     }
