@@ -49,6 +49,7 @@ use eviction::Eviction;
 use fair_queue::ConnectionWork;
 use joined_writes::JoinedWrites;
 use odradek_model::{Account, Principal};
+use odradek_security::acl::DecisionCache;
 use odradek_security::sasl::TokenIdentity;
 use odradek_wire::RequestEffect;
 use parking_lot::Mutex;
@@ -118,6 +119,8 @@ pub struct ConnectionContext {
     pub sasl: Option<Arc<SaslSession>>,
     /// The client's groups, among other claims.
     pub token: CurrentToken,
+    /// What the ACLs have allowed the client in earlier requests.
+    pub decisions: Arc<DecisionCache>,
     /// Whether the client has to prove the cluster secret, unless it is the operator. Only on the private listener.
     pub requires_cluster_secret: bool,
     /// Set when the client exceeds a quota.
@@ -156,6 +159,7 @@ impl ConnectionContext {
             auth: Arc::default(),
             sasl: None,
             token: CurrentToken::default(),
+            decisions: Arc::default(),
             requires_cluster_secret: false,
             throttle: Arc::default(),
             eviction: Arc::default(),

@@ -112,7 +112,7 @@ impl Access {
 
     fn decide(
         &self,
-        rule: fn(&AuthorizerSettings, &AclIndex, &Action<'_>) -> bool,
+        rule: impl FnOnce(&AuthorizerSettings, &AclIndex, &Action<'_>) -> bool,
         operation: Operation,
         resource: ResourceType,
         name: &str,
@@ -122,9 +122,17 @@ impl Access {
         rule(settings, client.image.acls(), &client.action(operation, resource, name))
     }
 
-    /// Whether the operation is allowed. Denials are logged.
+    /// Whether the operation is allowed. Denials are logged, and the connection remembers permissions. Lists use
+    /// [`Self::is_visible`] instead, and so do not fill its cache.
     pub(crate) fn allows(&self, operation: Operation, resource: ResourceType, name: &str) -> bool {
-        let is_allowed = self.is_visible(operation, resource, name);
+        let Some(Client { connection, token, .. }) = self.0.as_deref() else { return true };
+        let groups = token.as_ref().map(|token| &token.groups);
+        let is_allowed = self.decide(
+            |settings, acls, action| connection.decisions.allows(settings, acls, groups, action),
+            operation,
+            resource,
+            name,
+        );
         if !is_allowed {
             self.log_denial(operation, resource, name);
         }

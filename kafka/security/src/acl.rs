@@ -3,6 +3,7 @@
 //! Kafka's `StandardAuthorizer`.
 
 mod authorizer;
+mod cache;
 mod filter;
 mod host;
 mod index;
@@ -10,6 +11,7 @@ mod index;
 use std::fmt;
 
 pub use authorizer::{Action, AuthorizerSettings, Decision};
+pub use cache::DecisionCache;
 pub use filter::{AclFilter, PatternFilter};
 pub use index::AclIndex;
 use thiserror::Error;

@@ -2,6 +2,7 @@
 //! Indexes all ACLs of a cluster by resource, so that a decision reads only the ACLs for the resource in question.
 
 use std::ops::Bound;
+use std::sync::Arc;
 
 use rpds::{RedBlackTreeMapSync, RedBlackTreeSetSync};
 
@@ -18,6 +19,8 @@ pub struct AclIndex {
     resources: RedBlackTreeMapSync<(ResourceType, PatternType), RedBlackTreeMapSync<String, Rules>>,
     /// For each ServiceAccount, the number of ACLs that allow it something by name. Never 0.
     service_accounts: RedBlackTreeMapSync<String, usize>,
+    /// Replaced by each change.
+    revision: Arc<()>,
 }
 
 /// The user name of the ServiceAccount that an ACL allows something.
@@ -52,6 +55,7 @@ impl AclIndex {
         if self.contains(&acl) {
             return false;
         }
+        self.revision = Arc::new(());
         let key = (acl.resource, acl.pattern);
         let mut names = self.resources.get(&key).cloned().unwrap_or_default();
         let mut rules = names.get(&acl.name).cloned().unwrap_or_default();
@@ -71,6 +75,7 @@ impl AclIndex {
         if !self.contains(acl) {
             return false;
         }
+        self.revision = Arc::new(());
         let key = (acl.resource, acl.pattern);
         let mut names = self.resources.get(&key).cloned().unwrap_or_default();
         let mut rules = names.get(&acl.name).cloned().unwrap_or_default();
@@ -109,6 +114,11 @@ impl AclIndex {
         let of_name = one.into_iter().filter_map(|(resource, pattern, name)| self.rules(resource, pattern, name));
         let others = one.is_none().then(|| self.iter()).into_iter().flatten();
         of_name.flat_map(Rules::iter).chain(others)
+    }
+
+    /// Two sets contain the same ACLs if their revisions have the same address.
+    pub(super) fn revision(&self) -> &Arc<()> {
+        &self.revision
     }
 
     /// The ACLs for the resource: those of its name, of all names, and of the prefixes of its name.

@@ -3,6 +3,7 @@
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;
+use std::sync::Arc;
 
 use proptest::prelude::*;
 
@@ -221,6 +222,95 @@ proptest! {
             }
         }
     }
+}
+
+/// What happens to a connection and to the ACLs.
+#[derive(Clone, Debug)]
+enum Step {
+    /// Adds the ACL, or removes it if it exists.
+    Toggle(Acl),
+    /// Returns to the ACLs before the last change, as a request does that began earlier.
+    UseOlderAcls,
+    /// A new token with these groups, or none.
+    Reauthenticate(Option<&'static [&'static str]>),
+    ChangeClient(&'static str, u8),
+    Ask(ResourceType, Operation, &'static str),
+}
+
+/// The values are few, so that most questions are repeated after a change that affects them.
+fn step() -> impl Strategy<Value = Step> {
+    use prop::sample::select;
+    const GROUPS: &[&[&str]] = &[&["a"], &["b"], &["a", "b"], &[]];
+    let acl = |(permission, name, principal, host, operation): (&str, &str, &str, &str, &str)| {
+        Step::Toggle(acl(&format!("{permission} topic {name} {principal} {host} {operation}")))
+    };
+    let rules = (
+        select(&["allow", "allow", "deny"][..]),
+        select(&["literal:a", "prefixed:a"][..]),
+        select(&["User:a", "Group:a", "Group:b"][..]),
+        select(&["*", "10.0.0.1"][..]),
+        select(&["read", "all"][..]),
+    );
+    let questions = (
+        select(&[ResourceType::Topic, ResourceType::Topic, ResourceType::Group][..]),
+        select(&[Operation::Read, Operation::Write][..]),
+        select(&["a", "ab"][..]),
+    );
+    prop_oneof![
+        3 => rules.prop_map(acl),
+        1 => Just(Step::UseOlderAcls),
+        1 => prop::option::of(select(GROUPS)).prop_map(Step::Reauthenticate),
+        1 => (select(&["a", "b"][..]), 1..=2_u8).prop_map(|(user, host)| Step::ChangeClient(user, host)),
+        12 => questions.prop_map(|(resource, operation, name)| Step::Ask(resource, operation, name)),
+    ]
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig { cases: 500, failure_persistence: None, ..ProptestConfig::default() })]
+
+    #[test]
+    fn the_cache_changes_no_decision(steps in prop::collection::vec(step(), 0..100), allow_without_acl: bool) {
+        let settings = AuthorizerSettings { allow_without_acl, ..AuthorizerSettings::default() };
+        let (cache, mut acls, mut older) = (DecisionCache::default(), AclIndex::default(), AclIndex::default());
+        let (mut principal, mut host, mut token) = (Principal::user("a"), HOST, None::<Arc<[String]>>);
+        for step in steps {
+            match step {
+                Step::Toggle(acl) => {
+                    older = acls.clone();
+                    prop_assert!(acls.remove(&acl) || acls.insert(acl));
+                }
+                Step::UseOlderAcls => std::mem::swap(&mut acls, &mut older),
+                Step::Reauthenticate(groups) => {
+                    // The allocator may now give the new token the address of the old one.
+                    drop(token.take());
+                    token = groups.map(|groups| groups.iter().map(ToString::to_string).collect());
+                }
+                Step::ChangeClient(user, last) => (principal, host) = (Principal::user(user), [10, 0, 0, last].into()),
+                Step::Ask(resource, operation, name) => {
+                    let groups = token.as_deref().unwrap_or_default();
+                    let action = Action { principal: &principal, groups, host, operation, resource, name };
+                    prop_assert_eq!(cache.allows(&settings, &acls, token.as_ref(), &action), settings.allows(&acls, &action));
+                }
+            }
+        }
+    }
+}
+
+#[test]
+fn the_cache_is_bounded_and_keeps_no_denials() {
+    let (settings, cache) = (AuthorizerSettings::default(), DecisionCache::default());
+    let (acls, principal) = (index(&["allow topic prefixed:own- User:a * read"]), Principal::user("a"));
+    let may_read = |name: &str| {
+        let (operation, resource) = (Operation::Read, ResourceType::Topic);
+        let action = Action { principal: &principal, groups: &[], host: HOST, operation, resource, name };
+        cache.allows(&settings, &acls, None, &action)
+    };
+    assert!(!may_read("foreign"));
+    assert_eq!(cache.len(), 0);
+    assert!(may_read("own-topic") && may_read("own-topic"));
+    assert_eq!(cache.len(), 1);
+    assert!((0..1000).all(|number| may_read(&format!("own-{number:036}"))));
+    assert_eq!(cache.len(), 32);
 }
 
 #[test]
