@@ -18,6 +18,9 @@ use crate::broker::Broker;
 use crate::error_table::{controller_code, create_topic_code};
 use crate::request::{HandlerOutcome, RequestContext};
 
+/// The size of a topic's result with all of its settings, beside the values that the request has given.
+const RESULT_BYTES: usize = 4096;
+
 impl Authorize for CreateTopicsRequest {
     /// Permission to create a topic does not include permission to read its settings.
     fn authorize(&mut self, access: &Access, _version: i16) -> Authorization<CreateTopicsResponse> {
@@ -44,6 +47,7 @@ pub(crate) fn handle(
     context: &RequestContext<'_>,
     mut request: CreateTopicsRequest,
 ) -> HandlerOutcome<CreateTopicsResponse> {
+    let response_bytes = context.request_bytes + request.topics.len() * RESULT_BYTES;
     let quota = MutationQuota::new(broker, context, 6);
     let refused = refuse(
         &mut request.topics,
@@ -73,8 +77,7 @@ pub(crate) fn handle(
     let client = Some(context.client());
     HandlerOutcome::PendingOutcome(Box::pin(async move {
         let reply = broker.cluster.execute_creation(client, command, timeout_ms).await;
-        // The response has all settings of each topic.
-        HandlerOutcome::Expensive(Box::new(move || {
+        HandlerOutcome::sized(response_bytes, move || {
             let mut topics: Vec<_> = match reply {
                 Ok(outcomes) => results(&broker, version, outcomes),
                 Err(error) => {
@@ -83,8 +86,8 @@ pub(crate) fn handle(
                 }
             };
             topics.extend(refused);
-            HandlerOutcome::ready(CreateTopicsResponse { throttle_time_ms: throttle.time_ms(), topics })
-        }))
+            CreateTopicsResponse { throttle_time_ms: throttle.time_ms(), topics }
+        })
     }))
 }
 
