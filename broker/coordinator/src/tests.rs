@@ -182,7 +182,14 @@ impl Broker {
     fn lead(&mut self, leader_epoch: LeaderEpoch) {
         let both = vec![BrokerId(0), BrokerId(1)];
         let (replicas, in_sync) = (both.clone(), both);
-        let leadership = Leadership { leader_epoch, partition_epoch: leader_epoch, replicas, in_sync, hand_over: None };
+        let leadership = Leadership {
+            leader_epoch,
+            partition_epoch: leader_epoch,
+            unclean_epoch: 0,
+            replicas,
+            in_sync,
+            hand_over: None,
+        };
         let effects = self.journal.become_leader(leadership, NOW).expect("leads");
         self.report(effects);
     }

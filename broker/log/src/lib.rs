@@ -17,7 +17,7 @@
 //! - `leader-epoch-checkpoint` and `partition.metadata`.
 //!
 //! A compacted log also contains `removal-offset-checkpoint` (see [`LogReader::removal_offset`]). After an unclean
-//! election, a follower's log may contain `confirmed-in-epoch-<epoch>` (see [`Log::confirmed_in`]).
+//! election, a log may contain `confirmed-in-epoch-<epoch>` (see [`Log::confirmed_in`]).
 //!
 //! # Writing and reading
 //! [`Log`] is the only writer, and appends successive batches with a single positional write. Other work proceeds

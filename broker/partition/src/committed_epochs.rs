@@ -2,7 +2,9 @@
 //! Decides whether a replica's committed records must be on every leader, or whether an unclean election may have given them up
 //! (docs/protocol/replication.md, "Keeping committed records on a follower").
 
-use odradek_model::LeaderEpoch;
+use odradek_model::{LeaderEpoch, Offset};
+
+use crate::Log;
 
 /// What a replica knows about the last record below its high watermark.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -32,4 +34,10 @@ impl CommittedEpochs {
     pub fn must_be_kept(self, unclean_epoch: LeaderEpoch) -> bool {
         !self.allows_loss && !self.may_be_given_up(unclean_epoch)
     }
+}
+
+/// Whether the log has records below `end`, but nothing in its files shows that the winner of the unclean election had them.
+pub(crate) fn predates_election(log: &Log, end: Offset, unclean_epoch: LeaderEpoch) -> bool {
+    log.local_start().0 < end
+        && log.epoch_at(end - 1).max(log.confirmed_in()).is_some_and(|epoch| epoch < unclean_epoch)
 }

@@ -23,6 +23,8 @@ pub struct Leadership {
     pub leader_epoch: LeaderEpoch,
     /// Rises with each change of the partition.
     pub partition_epoch: PartitionEpoch,
+    /// The leader epoch of the latest unclean election.
+    pub unclean_epoch: LeaderEpoch,
     /// All replicas, the preferred leader first.
     pub replicas: Vec<BrokerId>,
     /// The in-sync replicas, including this broker.

@@ -398,7 +398,7 @@ impl PartitionDelta<'_> {
 
 /// The role of the replica on broker `local`.
 pub fn role_change(local: BrokerId, partition: &PartitionImage) -> RoleChange {
-    let (leader_epoch, partition_epoch) = (partition.leader_epoch, partition.partition_epoch);
+    let PartitionImage { leader_epoch, partition_epoch, unclean_epoch, .. } = *partition;
     match partition.leader {
         Some(leader) if leader == local => {
             let (replicas, in_sync) = (partition.replicas.clone(), partition.isr.clone());
@@ -408,7 +408,14 @@ pub fn role_change(local: BrokerId, partition: &PartitionImage) -> RoleChange {
                     is_required: hand_over.is_required,
                 })
             });
-            RoleChange::Leader(Leadership { leader_epoch, partition_epoch, replicas, in_sync, hand_over })
+            RoleChange::Leader(Leadership {
+                leader_epoch,
+                partition_epoch,
+                unclean_epoch,
+                replicas,
+                in_sync,
+                hand_over,
+            })
         }
         Some(leader) => {
             let is_fully_replicated = partition.isr.len() == partition.replicas.len();
@@ -417,7 +424,7 @@ pub fn role_change(local: BrokerId, partition: &PartitionImage) -> RoleChange {
                 leader_epoch,
                 partition_epoch,
                 is_fully_replicated,
-                unclean_epoch: partition.unclean_epoch,
+                unclean_epoch,
             })
         }
         None => RoleChange::Leaderless,

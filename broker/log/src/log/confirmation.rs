@@ -4,7 +4,7 @@
 //!
 //! The epoch is in the name of an empty file, which needs no space and cannot be written partly.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use odradek_disk::{Disk, DiskError, OpenMode, remove_if_exists};
 use odradek_model::LeaderEpoch;
@@ -13,7 +13,7 @@ use crate::file_names::{CONFIRMATION_PREFIX, parse_confirmation};
 use crate::log::Log;
 
 impl Log {
-    /// The latest epoch that [`Self::confirm_in`] has stored, also in an earlier process.
+    /// The latest epoch that was stored as a confirmation, by this process or an earlier one.
     pub fn confirmed_in(&self) -> Option<LeaderEpoch> {
         self.confirmed_in
     }
@@ -24,15 +24,36 @@ impl Log {
     /// # Errors
     /// Fails if the directory cannot be changed or synced. The call can be repeated.
     pub fn confirm_in(&mut self, epoch: LeaderEpoch) -> Result<(), DiskError> {
+        self.store_confirmation(epoch, |log| log.disk.sync_dir(&log.dir))
+    }
+
+    /// As [`Self::confirm_in`], but leaves the fsync to the next flush. The confirmation survives the end of the process at once.
+    ///
+    /// # Errors
+    /// Fails if the directory cannot be changed. The call can be repeated.
+    pub fn confirm_without_sync(&mut self, epoch: LeaderEpoch) -> Result<(), DiskError> {
+        self.store_confirmation(epoch, |log| {
+            log.dir_version += 1;
+            Ok(())
+        })
+    }
+
+    fn store_confirmation(
+        &mut self,
+        epoch: LeaderEpoch,
+        sync: impl FnOnce(&mut Self) -> Result<(), DiskError>,
+    ) -> Result<(), DiskError> {
         if self.confirmed_in >= Some(epoch) {
             return Ok(());
         }
-        let path = |epoch| self.dir.join(format!("{CONFIRMATION_PREFIX}{epoch}"));
-        self.disk.open(&path(epoch), OpenMode::Create)?;
-        self.disk.sync_dir(&self.dir)?;
-        let previous = self.confirmed_in.map(path);
-        self.confirmed_in = Some(epoch);
-        previous.map_or(Ok(()), |previous| remove_if_exists(&*self.disk, &previous))
+        self.disk.open(&self.confirmation_path(epoch), OpenMode::Create)?;
+        sync(self)?;
+        let previous = self.confirmed_in.replace(epoch);
+        previous.map_or(Ok(()), |previous| remove_if_exists(&*self.disk, &self.confirmation_path(previous)))
+    }
+
+    fn confirmation_path(&self, epoch: LeaderEpoch) -> PathBuf {
+        self.dir.join(format!("{CONFIRMATION_PREFIX}{epoch}"))
     }
 }
 

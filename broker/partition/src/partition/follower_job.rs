@@ -11,6 +11,7 @@ use odradek_records::Batches;
 use smallvec::SmallVec;
 
 use crate::Log;
+use crate::committed_epochs::predates_election;
 use crate::error::FollowError;
 
 /// How a follower's log has to change.
@@ -193,12 +194,6 @@ fn is_unconfirmed(log: &Log, leader_epoch: LeaderEpoch, leader_start: Offset, hi
     let log_end = log.log_end_offset();
     let is_confirmed = high_watermark >= log_end || log.epoch_at(log_end) == Some(leader_epoch);
     leader_start == log_end && log.local_start().0 < log_end && !is_confirmed
-}
-
-/// Whether the log has committed records, but nothing in its files shows that the winner of the unclean election had them.
-fn predates_election(log: &Log, high_watermark: Offset, unclean_epoch: LeaderEpoch) -> bool {
-    log.local_start().0 < high_watermark
-        && log.epoch_at(high_watermark - 1).max(log.confirmed_in()).is_some_and(|epoch| epoch < unclean_epoch)
 }
 
 /// Where the log has to start again before the leader's records can be appended, whose first batch has these offsets.

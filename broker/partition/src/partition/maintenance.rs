@@ -10,8 +10,10 @@ use odradek_log::{
 };
 use odradek_model::{LeaderEpoch, Offset, Timestamp, TopicSettings};
 
+use super::roles::start_epoch;
 use super::{Partition, Role};
 use crate::Log;
+use crate::leader::Leadership;
 use crate::planted::{Planted, PlantedBug};
 
 /// The log, taken for such work. Pass it to [`Partition::complete_maintenance`] afterwards.
@@ -242,14 +244,13 @@ impl MaintenanceJob {
         Ok(())
     }
 
-    /// Starts a leader epoch at the log end ([`Partition::epoch_to_store`]). Blocks if the removal offset has to be stored;
-    /// the epoch itself is written by its first append.
+    /// Starts a leader epoch at the log end ([`Partition::epoch_to_store`]). Blocks if the removal offset or a
+    /// confirmation has to be stored; the epoch itself is written by its first append.
     ///
     /// # Errors
     /// Fails if the log is read-only, or if its removal offset cannot be stored.
-    pub fn store_epoch(&mut self, epoch: LeaderEpoch) -> Result<(), LogError> {
-        let start = self.log.log_end_offset();
-        self.log.assign_epoch(epoch, start)
+    pub fn store_epoch(&mut self, leadership: &Leadership) -> Result<(), LogError> {
+        start_epoch(&mut self.log, leadership)
     }
 }
 

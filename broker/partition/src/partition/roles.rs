@@ -6,6 +6,8 @@ use odradek_log::LogError;
 use odradek_model::{BrokerId, LeaderEpoch, MonotonicTime, TopicPartition, TopicSettings};
 
 use super::{Elected, Partition, PartitionEffect, ProduceOutcome, Role};
+use crate::Log;
+use crate::committed_epochs::predates_election;
 use crate::follower::{Follower, Followership};
 use crate::leader::{IsrChange, IsrChangeOutcome, Leader, Leadership};
 use crate::planted::PlantedBug;
@@ -19,6 +21,22 @@ pub enum RoleChange {
     Follower(Followership),
     /// The partition has no leader.
     Leaderless,
+}
+
+/// Starts the leader's epoch at the log end. Repeating the call changes nothing.
+///
+/// An epoch without records is not stored, so only a confirmation tells the next process that an unclean election has kept this log.
+/// It is not fsynced here, because all partitions have such an election after a loss of power, and each would wait for the others.
+pub(super) fn start_epoch(log: &mut Log, leadership: &Leadership) -> Result<(), LogError> {
+    let log_end = log.log_end_offset();
+    log.assign_epoch(leadership.leader_epoch, log_end)?;
+    if predates_election(log, log_end, leadership.unclean_epoch)
+        && let Err(error) = log.confirm_without_sync(leadership.leader_epoch)
+    {
+        // The partition needs a leader more than this precaution.
+        tracing::warn!(%error, "cannot store that the unclean election has kept this log; leading anyway");
+    }
+    Ok(())
 }
 
 impl Partition {
@@ -58,13 +76,13 @@ impl Partition {
         (effects, outcome)
     }
 
-    /// The leader epoch that this role change starts, if any. [`Self::change_role`] stores it in the log; to keep that
-    /// from blocking other calls, the caller may store it before with [`super::MaintenanceJob::store_epoch`].
-    pub fn epoch_to_store(&self, change: &RoleChange) -> Option<LeaderEpoch> {
-        let RoleChange::Leader(Leadership { leader_epoch, partition_epoch, .. }) = change else { return None };
+    /// The leadership whose epoch this role change starts, if any. [`Self::change_role`] stores that epoch in the log; to keep
+    /// that from blocking other calls, the caller may store it before with [`super::MaintenanceJob::store_epoch`].
+    pub fn epoch_to_store<'a>(&self, change: &'a RoleChange) -> Option<&'a Leadership> {
+        let RoleChange::Leader(next @ Leadership { leader_epoch, partition_epoch, .. }) = change else { return None };
         let is_new = self.accepts_role() && (*leader_epoch, *partition_epoch) > self.epochs;
         let leads_on = self.leadership().is_some_and(|leadership| leadership.leader_epoch == *leader_epoch);
-        (is_new && !leads_on).then_some(*leader_epoch)
+        (is_new && !leads_on).then_some(next)
     }
 
     /// A restore ends with a new leader epoch, which brings the role that the replica has ignored until then.
@@ -141,7 +159,7 @@ impl Partition {
             role => {
                 let before = std::mem::replace(role, Role::Idle);
                 let start = self.log.log_end_offset();
-                self.log.get().assign_epoch(leadership.leader_epoch, start)?;
+                start_epoch(self.log.get(), &leadership)?;
                 let mut leader = Leader::new(self.local.id, leadership, start, self.now);
                 if let Role::Leader(before) = before {
                     if self.planted.has(PlantedBug::ProgressKeptOverEpochs) {

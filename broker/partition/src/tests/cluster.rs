@@ -306,6 +306,7 @@ impl Cluster {
         let leadership = Leadership {
             leader_epoch: metadata.leader_epoch,
             partition_epoch: metadata.partition_epoch,
+            unclean_epoch: metadata.leader_epoch,
             replicas: all_brokers().collect(),
             in_sync: metadata.in_sync.clone(),
             hand_over: metadata.hand_over.clone().map(Box::new),

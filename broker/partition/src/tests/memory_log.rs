@@ -220,6 +220,10 @@ impl MemoryLog {
         Ok(())
     }
 
+    pub fn confirm_without_sync(&mut self, epoch: LeaderEpoch) -> Result<(), DiskError> {
+        self.confirm_in(epoch)
+    }
+
     pub fn epoch_at(&self, offset: Offset) -> Option<LeaderEpoch> {
         self.contents().epochs.iter().rev().find(|(_, start)| *start <= offset).map(|(epoch, _)| *epoch)
     }

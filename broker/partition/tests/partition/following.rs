@@ -697,6 +697,21 @@ fn an_unclean_election_that_kept_the_records_does_not_excuse_their_later_loss() 
 }
 
 #[test]
+fn the_winner_of_an_unclean_election_keeps_its_records_after_a_restart() {
+    // The winner's high watermark may be below its log end, and a later unclean election may give its records up.
+    for (high_watermark, unclean_epoch, end) in [(4, 2, 4), (3, 2, 4), (4, 3, 1)] {
+        let mut replicas = after_unnoticed_loss(1, 1);
+        replicas.unclean_epoch = Some(2);
+        replicas.elect(2, 2, 200, &[2]);
+        replicas.restart(2, high_watermark);
+        replicas.unclean_epoch = Some(unclean_epoch);
+        replicas.elect(0, 3, 300, &[0]);
+        (0..4).for_each(|_| drop(replicas.round(2)));
+        assert_eq!((replicas.end(2), replicas.on(2).refused_truncation().is_some()), (end, end == 4));
+    }
+}
+
+#[test]
 fn a_refusal_outlasts_an_election_and_the_deletion_of_its_offsets_on_the_leader() {
     // The follower's log ends at offset 4.
     for leader_start in [4, 5] {

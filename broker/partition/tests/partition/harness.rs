@@ -195,7 +195,9 @@ impl Replicas {
     ) -> Vec<PartitionEffect> {
         let replicas = (0..self.each.len() as i32).map(id).collect();
         let in_sync = in_sync.iter().copied().map(id).collect();
-        let leadership = Leadership { leader_epoch: epoch, partition_epoch, replicas, in_sync, hand_over: None };
+        let unclean_epoch = self.unclean_epoch.unwrap_or(0);
+        let leadership =
+            Leadership { leader_epoch: epoch, partition_epoch, unclean_epoch, replicas, in_sync, hand_over: None };
         let now = self.now;
         self.on(leader).become_leader(leadership, now).expect("leads")
     }

@@ -85,8 +85,14 @@ fn between_role_change_and_settings_the_larger_minimum_is_in_force() {
     replicas.pass(LAG + 1);
     let mut alone = |partition_epoch, min_insync_replicas| {
         let (replicas_of, in_sync) = (vec![id(0), id(1)], vec![id(0)]);
-        let leadership =
-            Leadership { leader_epoch: 1, partition_epoch, replicas: replicas_of, in_sync, hand_over: None };
+        let leadership = Leadership {
+            leader_epoch: 1,
+            partition_epoch,
+            unclean_epoch: 0,
+            replicas: replicas_of,
+            in_sync,
+            hand_over: None,
+        };
         let settings = TopicSettings { min_insync_replicas, ..TopicSettings::default() };
         let now = replicas.now;
         let (_, outcome) = replicas.on(0).change_role(RoleChange::Leader(leadership), Some(&settings), now);

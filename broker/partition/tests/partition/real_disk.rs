@@ -42,6 +42,7 @@ fn become_leader(partition: &mut Partition, leader_epoch: i32) -> Vec<PartitionE
     let leadership = Leadership {
         leader_epoch,
         partition_epoch: leader_epoch,
+        unclean_epoch: 0,
         replicas: alone.clone(),
         in_sync: alone,
         hand_over: None,

@@ -30,6 +30,7 @@ fn leadership(leader_epoch: LeaderEpoch, partition_epoch: i32, replicas: i32, in
     Leadership {
         leader_epoch,
         partition_epoch,
+        unclean_epoch: 0,
         replicas: (0..replicas).map(BrokerId).collect(),
         in_sync: (0..in_sync).map(BrokerId).collect(),
         hand_over: None,

@@ -105,15 +105,15 @@ impl Replica {
         let now = self.context.clock.monotonic();
         let becomes_leader = matches!(role_change, RoleChange::Leader(_));
         let changed = (self.settings() != *settings).then_some(settings);
-        let epoch = self.lock().epoch_to_store(&role_change);
+        let starting = self.lock().epoch_to_store(&role_change);
         // Only these changes have to wait for an append in progress.
-        let mut partition = if epoch.is_some() || changed.is_some() { self.lock_with_log() } else { self.lock() };
-        if let Some(epoch) = epoch
+        let mut partition = if starting.is_some() || changed.is_some() { self.lock_with_log() } else { self.lock() };
+        if let Some(leadership) = starting
             && let Some(mut job) = partition.start_maintenance()
         {
             drop(partition);
             // After an error the role change tries again, and reports it.
-            let stored = self.run_job(|| job.store_epoch(epoch));
+            let stored = self.run_job(|| job.store_epoch(leadership));
             partition = self.lock();
             if stored.is_some() {
                 partition.complete_maintenance(job);

@@ -33,6 +33,7 @@ fn bytes_move_within_one_log() {
     let leadership = Leadership {
         leader_epoch: 0,
         partition_epoch: 0,
+        unclean_epoch: 0,
         replicas: vec![odradek_model::BrokerId(0)],
         in_sync: vec![odradek_model::BrokerId(0)],
         hand_over: None,

@@ -163,8 +163,14 @@ impl Folder {
         let health = Health::default();
         let mut partition = self.replicas.open_partition(&wanted, 0, &mut health.recovery(0)).unwrap().partition;
         let this = vec![BrokerId(0)];
-        let leadership =
-            Leadership { leader_epoch: 3, partition_epoch: 0, replicas: this.clone(), in_sync: this, hand_over: None };
+        let leadership = Leadership {
+            leader_epoch: 3,
+            partition_epoch: 0,
+            unclean_epoch: 0,
+            replicas: this.clone(),
+            in_sync: this,
+            hand_over: None,
+        };
         partition.become_leader(leadership, MonotonicTime(0)).unwrap();
         let metrics = TopicMetrics::default();
         let parts = ReplicaParts { topic, topic_id, index: 0, settings: Arc::new(settings), metrics, partition };

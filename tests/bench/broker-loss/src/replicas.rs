@@ -93,8 +93,10 @@ fn update_replica(
     match image.leader {
         Some(leader) if leader == broker => {
             let (replicas, in_sync) = (image.replicas.clone(), image.isr.clone());
-            replica
-                .become_leader(Leadership { leader_epoch, partition_epoch, replicas, in_sync, hand_over: None }, now)?;
+            replica.become_leader(
+                Leadership { leader_epoch, partition_epoch, unclean_epoch: 0, replicas, in_sync, hand_over: None },
+                now,
+            )?;
             ensure!(replica.leader_epoch() == leader_epoch, "the leader has the epoch of the image");
             Ok(!led)
         }

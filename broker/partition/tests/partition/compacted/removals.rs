@@ -39,8 +39,14 @@ fn with_record() -> Replicas {
 fn with_removed_tombstone() -> Replicas {
     let mut replicas = with_record();
     let both = vec![id(0), id(1)];
-    let leadership =
-        Leadership { leader_epoch: 2, partition_epoch: 2, replicas: both.clone(), in_sync: both, hand_over: None };
+    let leadership = Leadership {
+        leader_epoch: 2,
+        partition_epoch: 2,
+        unclean_epoch: 0,
+        replicas: both.clone(),
+        in_sync: both,
+        hand_over: None,
+    };
     let now = replicas.now;
     replicas.on(0).become_leader(leadership, now).expect("leads");
     replicas.become_follower(1, 0, 2, 2);
