@@ -25,14 +25,10 @@ impl CommittedEpochs {
         Self { written_in, confirmed_in, allows_loss }
     }
 
-    /// Whether the partition's latest unclean election, which had this epoch, may have given the record up.
-    pub fn may_be_given_up(self, unclean_epoch: LeaderEpoch) -> bool {
-        self.confirmed_in < unclean_epoch
-    }
-
-    /// Whether the replica must keep the record even if its leader lacks it.
+    /// Whether the replica must keep the record even if its leader lacks it. The partition's latest unclean election, which had
+    /// `unclean_epoch`, may have given up a record that no leader has confirmed since.
     pub fn must_be_kept(self, unclean_epoch: LeaderEpoch) -> bool {
-        !self.allows_loss && !self.may_be_given_up(unclean_epoch)
+        !self.allows_loss && self.confirmed_in >= unclean_epoch
     }
 }
 

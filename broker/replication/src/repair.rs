@@ -92,12 +92,12 @@ impl RepairFacts<'_> {
         kept.map(|epochs| epochs.written_in)
     }
 
-    /// The offset that a leader's log must reach before it may replace this one. After an unclean election it may be shorter, and
-    /// it cannot grow while `min.insync.replicas` needs this replica.
+    /// The offset that a leader's log must reach before it may replace this one. It may be shorter if the replica need not keep
+    /// its committed records, since it cannot grow while `min.insync.replicas` needs this replica.
     fn required_end(&self) -> Offset {
         let PartitionImage { recovering, unclean_epoch, leader_since, .. } = *self.partition;
         let is_given_up = match self.committed_epochs {
-            Some(epochs) => epochs.may_be_given_up(unclean_epoch),
+            Some(epochs) => !epochs.must_be_kept(unclean_epoch),
             None => recovering && unclean_epoch == leader_since,
         };
         if is_given_up { 0 } else { self.high_watermark }

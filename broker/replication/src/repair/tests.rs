@@ -184,13 +184,16 @@ fn a_log_is_not_replaced_if_the_leader_has_other_records_at_its_committed_offset
 }
 
 #[test]
-fn a_shorter_log_is_copied_only_after_an_unclean_election() {
+fn a_shorter_log_is_copied_only_if_the_records_may_be_given_up() {
     let epochs = |confirmed_in, allows_loss| Some(CommittedEpochs { written_in: 3, confirmed_in, allows_loss });
     for (committed_epochs, unclean_epoch, is_first_leader, is_replaced) in [
         (epochs(3, false), 4, true, true),
         (epochs(3, true), 4, false, true),
         // The winner of the election had the record, so this leader has lost it in another way.
-        (epochs(4, true), 4, false, false),
+        (epochs(4, false), 4, false, false),
+        // An intact follower would give it up too, since the topic allows that.
+        (epochs(4, true), 4, false, true),
+        (epochs(3, true), 0, false, true),
         (None, 4, true, true),
         (None, 2, true, false),
     ] {
@@ -201,6 +204,10 @@ fn a_shorter_log_is_copied_only_after_an_unclean_election() {
             (is_first_leader, unclean_epoch, leader_epoch);
         test.mark_lost();
         test.patch_in_vain([SourceDiffers, SourceDiffers]);
+        if committed_epochs.is_some_and(|epochs| epochs.must_be_kept(unclean_epoch)) {
+            // The leader's last epoch is the same, so only the length of its log shows the loss.
+            test.run(&[(verify(99), Verified { next_offset: 99, log_start: 0, log_end: 99, leader_epoch: 3 })]);
+        }
         test.run(&[(verify(0), Verified { next_offset: 99, log_start: 0, log_end: 99, leader_epoch: 0 })]);
         let is_behind = test.repair.obstacle() == Some(RepairObstacle::LeaderBehind(BrokerId(2)));
         assert_eq!((test.next() == RepairStep::ReplaceLog, is_behind), (is_replaced, !is_replaced));
