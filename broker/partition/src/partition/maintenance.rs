@@ -10,9 +10,9 @@ use odradek_log::{
 };
 use odradek_model::{LeaderEpoch, Offset, Timestamp, TopicSettings};
 
-use super::roles::start_epoch;
 use super::{Partition, Role};
 use crate::Log;
+use crate::committed_epochs::predates_election;
 use crate::leader::Leadership;
 use crate::planted::{Planted, PlantedBug};
 
@@ -252,6 +252,22 @@ impl MaintenanceJob {
     pub fn store_epoch(&mut self, leadership: &Leadership) -> Result<(), LogError> {
         start_epoch(&mut self.log, leadership)
     }
+}
+
+/// Starts the leader's epoch at the log end. Repeating the call changes nothing.
+///
+/// An epoch without records is not stored, so only a confirmation tells the next process that an unclean election has kept this log.
+/// It is not fsynced here, because all partitions have such an election after a loss of power, and each would wait for the others.
+pub(super) fn start_epoch(log: &mut Log, leadership: &Leadership) -> Result<(), LogError> {
+    let log_end = log.log_end_offset();
+    log.assign_epoch(leadership.leader_epoch, log_end)?;
+    if predates_election(log, log_end, leadership.unclean_epoch)
+        && let Err(error) = log.confirm_without_sync(leadership.leader_epoch)
+    {
+        // The partition needs a leader more than this precaution.
+        tracing::warn!(%error, "cannot store that the unclean election has kept this log; leading anyway");
+    }
+    Ok(())
 }
 
 impl Partition {

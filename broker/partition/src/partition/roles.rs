@@ -5,9 +5,8 @@
 use odradek_log::LogError;
 use odradek_model::{BrokerId, LeaderEpoch, MonotonicTime, TopicPartition, TopicSettings};
 
-use super::{Elected, Partition, PartitionEffect, ProduceOutcome, Role};
-use crate::Log;
-use crate::committed_epochs::predates_election;
+use super::maintenance::start_epoch;
+use super::{Elected, MaintenanceJob, Partition, PartitionEffect, ProduceOutcome, Role};
 use crate::follower::{Follower, Followership};
 use crate::leader::{IsrChange, IsrChangeOutcome, Leader, Leadership};
 use crate::planted::PlantedBug;
@@ -23,20 +22,10 @@ pub enum RoleChange {
     Leaderless,
 }
 
-/// Starts the leader's epoch at the log end. Repeating the call changes nothing.
-///
-/// An epoch without records is not stored, so only a confirmation tells the next process that an unclean election has kept this log.
-/// It is not fsynced here, because all partitions have such an election after a loss of power, and each would wait for the others.
-pub(super) fn start_epoch(log: &mut Log, leadership: &Leadership) -> Result<(), LogError> {
-    let log_end = log.log_end_offset();
-    log.assign_epoch(leadership.leader_epoch, log_end)?;
-    if predates_election(log, log_end, leadership.unclean_epoch)
-        && let Err(error) = log.confirm_without_sync(leadership.leader_epoch)
-    {
-        // The partition needs a leader more than this precaution.
-        tracing::warn!(%error, "cannot store that the unclean election has kept this log; leading anyway");
+impl Elected {
+    fn new(leadership: Leadership) -> Self {
+        Self { leadership, plans_restart: false, has_matching_batch: false, has_markers: false }
     }
-    Ok(())
 }
 
 impl Partition {
@@ -77,12 +66,18 @@ impl Partition {
     }
 
     /// The leadership whose epoch this role change starts, if any. [`Self::change_role`] stores that epoch in the log; to keep
-    /// that from blocking other calls, the caller may store it before with [`super::MaintenanceJob::store_epoch`].
+    /// that from blocking other calls, the caller may store it before with [`Self::start_storing_epoch`].
     pub fn epoch_to_store<'a>(&self, change: &'a RoleChange) -> Option<&'a Leadership> {
         let RoleChange::Leader(next @ Leadership { leader_epoch, partition_epoch, .. }) = change else { return None };
         let is_new = self.accepts_role() && (*leader_epoch, *partition_epoch) > self.epochs;
         let leads_on = self.leadership().is_some_and(|leadership| leadership.leader_epoch == *leader_epoch);
         (is_new && !leads_on).then_some(next)
+    }
+
+    /// Takes the log for [`MaintenanceJob::store_epoch`], like [`Self::start_maintenance`]. `None` if the replica has to
+    /// [wait](Self::waits_to_lead): the epoch would confirm records that the bucket may have replaced.
+    pub fn start_storing_epoch(&mut self, leadership: &Leadership) -> Option<MaintenanceJob> {
+        self.may_lead(&Elected::new(leadership.clone())).then(|| self.start_maintenance()).flatten()
     }
 
     /// A restore ends with a new leader epoch, which brings the role that the replica has ignored until then.
@@ -130,7 +125,7 @@ impl Partition {
         if self.leadership().is_some_and(|led| led.leader_epoch == epochs.0) {
             return self.lead(leadership);
         }
-        let elected = Elected { leadership, plans_restart: false, has_matching_batch: false, has_markers: false };
+        let elected = Elected::new(leadership);
         if self.may_lead(&elected) {
             self.abort_transactions_with_lost_markers(epochs.0);
             return self.lead(elected.leadership);

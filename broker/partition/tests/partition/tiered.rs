@@ -8,13 +8,13 @@ use odradek_model::{
     TieredObjects, TieredPhase, TransactionVersion,
 };
 use odradek_partition::{
-    Acks, DeleteOutcome, HeadState, Isolation, LeadershipError, OffsetSpec, PartitionEffect, ReadError, ReadOutcome,
-    RestoreStep, TieredRestart, WaitToken,
+    Acks, DeleteOutcome, HeadState, Isolation, Leadership, LeadershipError, OffsetSpec, PartitionEffect, ReadError,
+    ReadOutcome, RestoreStep, TieredRestart, WaitToken,
 };
 use odradek_records::{BatchBuilder, BatchOptions, TransactionMarker, ValidatedBatch};
 use proptest::prelude::*;
 
-use crate::harness::{NOW, Replicas, plain};
+use crate::harness::{NOW, Replicas, id, plain};
 
 const READ: Isolation = Isolation::ReadCommitted;
 
@@ -318,6 +318,18 @@ fn an_elected_replica_below_the_log_start_needs_no_object() {
     assert!(test.replicas.on(1).waits_to_lead() && !test.replicas.on(1).needs_head());
     test.restore(1);
     assert_eq!(test.replicas.on(1).view(None).expect("leads").high_watermark(), 8);
+}
+
+#[test]
+fn only_a_replica_that_may_lead_stores_its_epoch_in_advance() {
+    let mut test = Tiered::new(10);
+    test.upload(7);
+    for (broker, may_lead) in [(0, true), (1, false)] {
+        let (replicas, in_sync) = (vec![id(0), id(1)], vec![id(broker)]);
+        let leadership =
+            Leadership { leader_epoch: 1, partition_epoch: 1, unclean_epoch: 1, replicas, in_sync, hand_over: None };
+        assert_eq!(test.replicas.on(broker).start_storing_epoch(&leadership).is_some(), may_lead);
+    }
 }
 
 #[test]

@@ -109,7 +109,7 @@ impl Replica {
         // Only these changes have to wait for an append in progress.
         let mut partition = if starting.is_some() || changed.is_some() { self.lock_with_log() } else { self.lock() };
         if let Some(leadership) = starting
-            && let Some(mut job) = partition.start_maintenance()
+            && let Some(mut job) = partition.start_storing_epoch(leadership)
         {
             drop(partition);
             // After an error the role change tries again, and reports it.
