@@ -7,6 +7,7 @@ use odradek_model::RETENTION_PAUSED;
 use crate::byte_size::format_bytes;
 use crate::duration::format_duration;
 use crate::error::{Error, topic_name};
+use crate::setting_units::plain_values;
 use crate::settings::{SettingSource, broker_settings, topic_settings};
 use crate::topic::TopicChange;
 
@@ -53,10 +54,11 @@ pub async fn warnings(client: &mut Client, change: &TopicChange) -> Result<Vec<S
     if !change.set.keys().chain(&change.unset).any(|name| SETTINGS.contains(&name.as_str())) {
         return Ok(warnings);
     }
+    let set = plain_values("set", &change.set)?;
     let settings = topic_settings(client, &topic_name(&change.name)?).await?;
     for setting in settings.iter().filter(|setting| SETTINGS.contains(&setting.name.as_str())) {
         let (name, old) = (&setting.name, setting.value.as_deref().unwrap_or_default());
-        if let Some(new) = change.set.get(name) {
+        if let Some(new) = set.get(name) {
             warnings.extend(warning(name, old, new.trim()));
         } else if name == TIERING && change.unset.contains(name) {
             warnings.extend(warning(name, old, "false"));

@@ -12,6 +12,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::command::Command;
 use crate::error::Error;
+use crate::setting_units::plain_values;
 use crate::settings::{SettingSource, topic_settings};
 
 /// A topic in the list.
@@ -147,7 +148,7 @@ pub struct NewTopic {
     pub partitions: Option<i32>,
     /// Number of replicas of each partition, at least 1; null for the brokers' default.
     pub replicas: Option<i16>,
-    /// Topic settings by name.
+    /// Topic settings by name. Durations and sizes may have units, such as `7d` or `1GiB`.
     #[serde(default)]
     pub settings: BTreeMap<String, String>,
 }
@@ -204,7 +205,7 @@ pub async fn create(client: &mut Client, topic: &NewTopic, dry_run: bool) -> Res
         name: check_name(&topic.name)?,
         partitions: topic.partitions,
         replicas: topic.replicas,
-        settings: topic.settings.clone().into_iter().collect(),
+        settings: plain_values("settings", &topic.settings)?.into_iter().collect(),
     };
     let created = client.create_topic(&request, dry_run).await?;
     Ok(CreatedTopic {
@@ -248,7 +249,7 @@ pub struct TopicChange {
     pub name: String,
     /// New number of partitions. It can only grow.
     pub partitions: Option<i32>,
-    /// Settings to set, by name.
+    /// Settings to set, by name. Durations and sizes may have units, such as `7d` or `1GiB`.
     #[serde(default)]
     pub set: BTreeMap<String, String>,
     /// Settings to remove, so that the brokers' default applies.
@@ -287,7 +288,8 @@ pub async fn alter(client: &mut Client, change: &TopicChange, dry_run: bool) -> 
     if let Some(name) = change.unset.iter().find(|name| change.set.contains_key(*name)) {
         return Err(Error::invalid("unset", format!("{name} is both in --set and in --unset")));
     }
-    let mut settings: Vec<_> = change.set.iter().map(|(name, value)| (name.clone(), Some(value.clone()))).collect();
+    let mut settings: Vec<_> =
+        plain_values("set", &change.set)?.into_iter().map(|(name, value)| (name, Some(value))).collect();
     settings.extend(change.unset.iter().map(|name| (name.clone(), None)));
     if settings.is_empty() && change.partitions.is_none() {
         return Err(Error::invalid("set", "nothing to change; name a setting or a number of partitions"));

@@ -17,6 +17,7 @@ use crate::overview::REDRIVE_SUFFIX;
 use crate::position::now_ms;
 use crate::records::stored_ranges;
 use crate::redrive::SENT_LETTERS_SUFFIX;
+use crate::setting_units::plain_values;
 use crate::settings::{Setting, group_settings, topic_settings, value_of};
 use crate::topic::{self, NewTopic};
 
@@ -80,6 +81,7 @@ pub struct CreatedQueue {
 /// Fails if a name or a setting is invalid, the group has another type, or the brokers refuse a step. The earlier steps are
 /// then undone. If the brokers fail instead, those steps stay in effect, and another call continues.
 pub async fn create(client: &mut Client, queue: &NewQueue) -> Result<CreatedQueue, Error> {
+    let queue = &NewQueue { settings: plain_values("settings", &queue.settings)?, ..queue.clone() };
     let name = &queue.name;
     let created = !exists(client, name).await?;
     let started: Vec<_> = client.share_offsets(name).await?.iter().map(|one| one.topic_name.to_string()).collect();
