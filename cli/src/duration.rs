@@ -1,18 +1,19 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Parses the durations in the options for queues.
-use jiff::SignedDuration;
-use odradek_admin::position::duration_ms;
+//! Parses the options that are durations. They all accept the same forms, including those that the commands print.
+use std::time::Duration;
 
-/// Returns milliseconds. Unlike a timeout, the duration may be zero or a number of days.
-pub(crate) fn parse_ms(text: &str) -> Result<i64, &'static str> {
-    let compound = || {
-        let whole = text.parse::<SignedDuration>().ok().filter(|duration| duration.subsec_nanos() % 1_000_000 == 0)?;
-        i64::try_from(whole.as_millis()).ok()
-    };
-    duration_ms(text)
-        .or_else(compound)
-        .filter(|ms| *ms >= 0)
-        .ok_or("expected a duration such as 500ms, 10m, 1h30m or 2d")
+pub(crate) use odradek_admin::parse_duration as parse_ms;
+
+/// Parses a duration that may be zero.
+pub(crate) fn parse_delay(text: &str) -> Result<Duration, String> {
+    parse_ms(text).map(|milliseconds| Duration::from_millis(milliseconds.unsigned_abs()))
+}
+
+/// Parses a duration above zero.
+pub(crate) fn parse_timeout(text: &str) -> Result<Duration, String> {
+    Some(parse_delay(text)?)
+        .filter(|duration| !duration.is_zero())
+        .ok_or_else(|| "expected a duration above 0".to_owned())
 }
 
 #[cfg(test)]
@@ -20,8 +21,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_duration_needs_a_unit_and_is_not_negative() {
-        assert_eq!(["0s", "500ms", "1h30m", "2d"].map(parse_ms), [0, 500, 5_400_000, 172_800_000].map(Ok));
-        assert!(["", "10", "-1s", "500us"].into_iter().all(|text| parse_ms(text).is_err()));
+    fn only_a_delay_may_be_zero() {
+        assert_eq!(["1h30m", "2 d"].map(parse_timeout), [Duration::from_mins(90), Duration::from_hours(48)].map(Ok));
+        assert_eq!(parse_delay("0s"), Ok(Duration::ZERO));
+        assert!(["", "10", "0s", "-5s"].iter().all(|text| parse_timeout(text).is_err()));
     }
 }

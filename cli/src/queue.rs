@@ -119,7 +119,7 @@ struct Push {
     #[arg(long, value_name = "N", default_value_t = 4, value_parser = clap::value_parser!(u16).range(1..=500))]
     concurrency: u16,
     /// Timeout of each request. The job's lock is renewed while the request runs.
-    #[arg(long, value_name = "DURATION", default_value = "60s", value_parser = crate::request::parse_timeout)]
+    #[arg(long, value_name = "DURATION", default_value = "60s", value_parser = crate::duration::parse_timeout)]
     timeout: Duration,
     /// A header to send with each request, or @FILE with one header per line (useful for secrets); may be repeated.
     #[arg(short = 'H', long = "header", value_name = "NAME: VALUE")]

@@ -14,7 +14,7 @@ use std::time::Duration;
 
 use anyhow::{anyhow, bail};
 use clap::{Args, Subcommand};
-use jiff::{SignedDuration, Timestamp};
+use jiff::Timestamp;
 use serde::Serialize;
 use tokio::time::{Instant, sleep, timeout};
 
@@ -121,18 +121,13 @@ pub(crate) struct Options {
     #[arg(long)]
     wait: bool,
     /// Wait at most this long, such as 90s or 1h30m. Implies --wait [default: 30m].
-    #[arg(long, value_name = "DURATION", value_parser = parse_timeout)]
+    #[arg(long, value_name = "DURATION", value_parser = crate::duration::parse_timeout)]
     timeout: Option<Duration>,
     #[command(flatten)]
     kubectl: KubectlOptions,
     /// Output format.
     #[arg(short, long, value_enum, default_value_t = Output::Text)]
     output: Output,
-}
-
-pub(crate) fn parse_timeout(text: &str) -> Result<Duration, &'static str> {
-    let duration = text.parse::<SignedDuration>().ok().filter(SignedDuration::is_positive);
-    duration.map(SignedDuration::unsigned_abs).ok_or("expected a duration above 0, such as 90s, 10m or 1h30m")
 }
 
 /// The JSON output, which `docs/reference/command-line.md` documents.

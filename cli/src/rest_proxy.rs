@@ -7,7 +7,6 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result};
 use clap::{Args, ValueEnum};
-use jiff::SignedDuration;
 use odradek_assembly::threads::raise_open_files;
 use odradek_model::TopicName;
 use odradek_rest_proxy::{DEFAULT_INSTANCE_TOPIC, Dialect, Options};
@@ -15,6 +14,7 @@ use odradek_service::{Network, PublicUrl};
 
 use crate::connection::ClusterOptions;
 use crate::connection::registry::RegistryAddress;
+use crate::duration::parse_delay;
 use crate::service::peers::{PeerOptions, parse_host};
 use crate::service::{self, ServiceOptions};
 
@@ -95,11 +95,6 @@ fn parse_peer(text: &str) -> Result<(String, Option<u16>), &'static str> {
         Some((parse_host(host).ok()?, Some(port.parse().ok()?)))
     };
     parse_host(text).ok().map(|host| (host, None)).or_else(with_port).ok_or("expected HOST or HOST:PORT")
-}
-
-fn parse_delay(text: &str) -> Result<Duration, &'static str> {
-    let delay = text.parse::<SignedDuration>().ok().and_then(|delay| delay.try_into().ok());
-    delay.ok_or("expected a duration such as 0s, 500ms or 10s")
 }
 
 pub(crate) async fn run(arguments: Arguments) -> Result<ExitCode> {

@@ -1,13 +1,14 @@
 // SPDX-License-Identifier: Apache-2.0
 //! Parses and prints the settings of a topic, a group or a broker.
+use odradek_admin::plain_value;
 use odradek_admin::settings::Setting;
 
 use crate::output::{self, escaped, or_dash};
 
-/// The value of `--set`.
+/// The value of `--set`. A duration or a size becomes the plain number that the brokers expect.
 pub(crate) fn parse(text: &str) -> Result<(String, String), String> {
-    let (name, value) = text.split_once('=').ok_or("expected NAME=VALUE, for example retention.ms=3600000")?;
-    Ok((name.to_owned(), value.to_owned()))
+    let (name, value) = text.split_once('=').ok_or("expected NAME=VALUE, for example retention.ms=7d")?;
+    Ok((name.to_owned(), plain_value(name, value)?))
 }
 
 /// A table with the value last, since values can be long.

@@ -19,7 +19,7 @@ use crate::topic::sizes::topics_table;
 const EXAMPLES: &str = "\
 Examples:
   Keep the records of a topic for a year, but only the last hour on the volumes:
-    odradek topic create archive --set remote.storage.enable=true --set retention.ms=31536000000 --set local.retention.ms=3600000
+    odradek topic create archive --set remote.storage.enable=true --set retention.ms=365d --set local.retention.ms=1h
     odradek tiered-storage status";
 
 const STATUS_EXAMPLES: &str = "\

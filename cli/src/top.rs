@@ -10,8 +10,8 @@ use odradek_assembly::signals::StopSignals;
 use odradek_client::Client;
 
 use crate::connection::ClusterOptions;
+use crate::duration::parse_timeout;
 use crate::output::{self, Output, or_dash};
-use crate::request::parse_timeout;
 use crate::status::terminal::{self, Frame};
 
 /// Rows of a table if neither `--limit` nor the height of a terminal decides.

@@ -27,7 +27,7 @@ use crate::settings;
 const EXAMPLES: &str = "\
 Examples:
   odradek topic list
-  odradek topic create orders --partitions 6 --replicas 3 --set retention.ms=86400000
+  odradek topic create orders --partitions 6 --replicas 3 --set retention.ms=1d
   odradek topic describe orders
   odradek topic alter orders --partitions 12 --unset retention.ms
   odradek topic move start orders:3 --to 2,0,1
@@ -84,11 +84,11 @@ enum Command {
         topic: Option<TopicName>,
     },
     /// Create a topic.
-    #[command(after_help = "Example:\n  odradek topic create orders --partitions 6 --set retention.ms=86400000")]
+    #[command(after_help = "Example:\n  odradek topic create orders --partitions 6 --set retention.ms=1d")]
     Create(Create),
     /// Add partitions to a topic, or change its settings.
     #[command(
-        after_help = "Examples:\n  odradek topic alter orders --set retention.ms=3600000\n  odradek topic alter orders --partitions 24 --dry-run"
+        after_help = "Examples:\n  odradek topic alter orders --set retention.ms=1h\n  odradek topic alter orders --partitions 24 --dry-run"
     )]
     Alter(Alter),
     /// Move the replicas of a partition to other brokers; list and cancel such moves.
@@ -126,7 +126,7 @@ struct Create {
     /// Number of replicas of each partition. The brokers have a default.
     #[arg(short, long, value_name = "N", visible_alias = "replication-factor", value_parser = clap::value_parser!(i16).range(1..))]
     replicas: Option<i16>,
-    /// A topic setting; may be repeated.
+    /// A topic setting, such as retention.ms=7d or segment.bytes=256MiB; may be repeated.
     #[arg(long, value_name = "NAME=VALUE", visible_alias = "config", value_parser = settings::parse)]
     set: Vec<(String, String)>,
     /// Succeed if the topic exists already, and leave it unchanged.
@@ -147,7 +147,7 @@ struct Alter {
     /// records with the same key.
     #[arg(short, long, value_name = "N", value_parser = clap::value_parser!(i32).range(1..))]
     partitions: Option<i32>,
-    /// A topic setting; may be repeated.
+    /// A topic setting, such as retention.ms=7d or segment.bytes=256MiB; may be repeated.
     #[arg(long, value_name = "NAME=VALUE", visible_alias = "config", value_parser = settings::parse)]
     set: Vec<(String, String)>,
     /// A setting to remove, so that the brokers' default applies; may be repeated.

@@ -433,7 +433,7 @@ pub(super) fn given_settings(set: &[String]) -> anyhow::Result<Vec<(String, Stri
     let parse = |pair: &String| {
         let expected = || UsageError(format!("--set {pair}: expected NAME=VALUE"));
         let (name, value) = pair.split_once('=').ok_or_else(expected)?;
-        Ok((name.to_owned(), value.to_owned()))
+        Ok((name.to_owned(), odradek_admin::plain_value(name, value).map_err(UsageError)?))
     };
     set.iter().map(parse).collect()
 }

@@ -126,12 +126,6 @@ fn a_preview_neither_cancels_nor_starts_a_rebalance() {
 }
 
 #[test]
-fn a_timeout_has_a_unit() {
-    assert_eq!(parse_timeout("1h30m"), Ok(Duration::from_mins(90)));
-    assert!(["", "10", "0s", "-5s"].iter().all(|text| parse_timeout(text).is_err()));
-}
-
-#[test]
 fn a_preview_compares_the_brokers_before_and_after_the_moves() {
     let preview = json!({
         "before": [{"id": 0, "loadPercent": 145, "volumePercent": 60}, {"id": 1, "loadPercent": 55}],

@@ -36,6 +36,32 @@ fn an_option_or_a_profile_chooses_the_cluster() {
 }
 
 #[test]
+fn durations_and_sizes_are_accepted_as_they_are_printed() {
+    let dev = Dev::start(&["--set=log.segment.bytes=64MiB"]);
+    dev.ok(&[
+        "topic",
+        "create",
+        "t",
+        "--set=retention.ms=7 d",
+        "--set=retention.bytes=1.5GiB",
+        "--connect-timeout=1 min",
+    ]);
+    let settings = || dev.json(&["topic", "describe", "t"])["settings"].take();
+    assert_eq!(settings(), json!({"retention.ms": "604800000", "retention.bytes": "1610612736"}));
+    assert_has(&dev.ok(&["topic", "settings", "t"]), "67108864");
+    assert_has(&dev.refusal(&["topic", "alter", "t", "--set=retention.ms=1h"]), "falls from 7 d to 1 h");
+    for (wrong, reason) in [("retention.bytes=1G", "write GiB"), ("retention.ms=999999999999d", "too long")] {
+        let output = dev.run_with(&["topic", "alter", "t", "--yes", "--set", wrong], b"");
+        assert_eq!(output.status.code(), Some(2));
+        assert_has(&String::from_utf8_lossy(&output.stderr), reason);
+    }
+    dev.ok(&["topic", "alter", "t", "--set=retention.ms=unlimited"]);
+    assert_eq!(settings(), json!({"retention.ms": "-1", "retention.bytes": "1610612736"}));
+    dev.ok(&["group", "alter", "g", "--set=consumer.session.timeout.ms=55s"]);
+    assert_eq!(dev.json(&["group", "settings", "g"])[0]["value"], "55000");
+}
+
+#[test]
 fn a_command_waits_for_its_cluster_until_the_connect_timeout() {
     let dev = Dev::start(&[]);
     dev.brokers(&["kill", "0"]);

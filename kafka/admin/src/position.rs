@@ -8,6 +8,8 @@ use jiff::tz::TimeZone;
 use odradek_client::Position;
 use odradek_model::Offset;
 
+use crate::duration::parse_duration;
+
 /// An offset this far beyond the end is a mistake. A time in seconds is a thousand times as large.
 const FAR_BEYOND_END: Offset = 1_000_000;
 
@@ -69,8 +71,9 @@ fn parse_at(text: &str, now_ms: i64) -> Result<Position, String> {
     if let Ok(offset) = text.parse::<u64>() {
         return i64::try_from(offset).map(Position::Offset).map_err(|_| "the offset is too large".to_owned());
     }
-    if let Some(time) = duration_ms(text) {
-        return Ok(Position::Time(now_ms.saturating_sub(time)));
+    if let Ok(age) = parse_duration(text) {
+        // In ListOffsets, negative times have special meanings.
+        return Ok(Position::Time(now_ms.saturating_sub(age).max(0)));
     }
     let without_zone = || text.parse::<DateTime>().ok()?.to_zoned_datetime(TimeZone::UTC).ok();
     let time = text.parse::<Timestamp>().ok().or_else(|| Some(without_zone()?.timestamp()));
@@ -78,19 +81,6 @@ fn parse_at(text: &str, now_ms: i64) -> Result<Position, String> {
         "expected beginning, end, an offset, -N, a time such as 2026-08-01T12:00:00Z, or a duration such as 15m"
             .to_owned()
     })
-}
-
-/// Parses a number of seconds, minutes, hours or days.
-pub fn duration_ms(text: &str) -> Option<i64> {
-    let unit = match text.chars().last()? {
-        's' => 1000,
-        'm' => 60_000,
-        'h' => 3_600_000,
-        'd' => 86_400_000,
-        _ => return None,
-    };
-    let number: u32 = text[..text.len() - 1].parse().ok()?;
-    Some(i64::from(number) * unit)
 }
 
 #[cfg(test)]
@@ -109,6 +99,8 @@ mod tests {
             ("@1700000000000", Position::Time(1_700_000_000_000)),
             ("90s", Position::Time(now - 90_000)),
             ("7d", Position::Time(now - 7 * 86_400_000)),
+            ("1 h 7 min", Position::Time(now - 4_020_000)),
+            ("99999d", Position::Time(0)),
             ("2023-11-14T22:13:20Z", Position::Time(1_700_000_000_000)),
             ("2023-11-14T23:13:20.5+01:00", Position::Time(1_700_000_000_500)),
             ("2023-11-14T22:13:20", Position::Time(1_700_000_000_000)),

@@ -35,7 +35,7 @@ pub fn plain_value(name: &str, value: &str) -> Result<String, String> {
             0 => Ok(milliseconds / unit),
             _ => Err(format!("the duration must be a whole number of {}", &ending[1..])),
         })
-    } else if name.ends_with(".bytes") {
+    } else if name.rsplit('.').next() == Some("bytes") {
         parse_bytes(text)
     } else if BYTE_RATES.iter().any(|ending| name.ends_with(ending)) {
         parse_byte_rate(text)
