@@ -134,7 +134,14 @@ enum DevCommand {
     Broker(broker::Arguments),
 }
 
+// The headings of `--help`. An option without one gets the last `next_help_heading` above it.
+const CLUSTER: &str = "Cluster";
+const ADDRESSES: &str = "Addresses";
+const SERVICES: &str = "Console, schema registry and REST proxy";
+const SCRIPTS: &str = "Scripts and tests";
+
 #[derive(Debug, Args)]
+#[command(next_help_heading = CLUSTER)]
 struct Options {
     /// Run a demo shop: live orders, a compacted topic, Avro records, a queue with dead letters, and groups that keep up, are stuck or have stopped.
     #[arg(long, conflicts_with_all = ["files", "data_dir"])]
@@ -153,22 +160,22 @@ struct Options {
     rebalance: Option<RebalanceMode>,
     /// Address and port for Kafka clients; by default from `KAFKA_LISTENERS`, or localhost:9092. `localhost`
     /// is 127.0.0.1 and ::1. Further brokers use the following ports. Port 0 selects free ports.
-    #[arg(long, value_name = "ADDR")]
+    #[arg(long, value_name = "ADDR", help_heading = ADDRESSES)]
     listen: Option<ListenAddress>,
     /// Advertised host and port, if clients cannot use the listen address, such as 0.0.0.0. Further brokers
     /// advertise the following ports.
-    #[arg(long, value_name = "HOST:PORT")]
+    #[arg(long, value_name = "HOST:PORT", help_heading = ADDRESSES)]
     advertise: Option<String>,
     /// A second listener for clients that know this machine by another name, such as other containers. It has this
     /// port on the address of --listen, and advertises this host. Further brokers use the following ports.
-    #[arg(long, value_name = "HOST:PORT")]
+    #[arg(long, value_name = "HOST:PORT", help_heading = ADDRESSES)]
     extra_listener: Option<ExtraListener>,
-    #[command(flatten)]
+    #[command(flatten, next_help_heading = "Security")]
     security: SecurityOptions,
     /// Address and port for probes and metrics; off by default. Further brokers use the following ports.
-    #[arg(long, value_name = "ADDR")]
+    #[arg(long, value_name = "ADDR", help_heading = ADDRESSES)]
     http: Option<SocketAddr>,
-    #[command(flatten)]
+    #[command(flatten, next_help_heading = SERVICES)]
     console: ConsoleOptions,
     #[command(flatten)]
     registry: RegistryOptions,
@@ -176,37 +183,37 @@ struct Options {
     rest_proxy: RestProxyOptions,
     /// Directory for data. Several brokers use the subdirectories broker-0, broker-1, ... By default data is
     /// temporary and removed at exit.
-    #[arg(long, value_name = "DIR")]
+    #[arg(long, value_name = "DIR", help_heading = CLUSTER)]
     data_dir: Option<PathBuf>,
-    #[command(flatten)]
+    #[command(flatten, next_help_heading = "Tiered storage and backup")]
     tiered_storage: TieredStorageOptions,
-    #[command(flatten)]
+    #[command(flatten, next_help_heading = "Restore from a backup")]
     restore: RestoreOptions,
     /// A Kafka broker setting; may be repeated. If `KAFKA_LISTENERS` is set, variables such as `KAFKA_NUM_PARTITIONS`
     /// are settings too.
-    #[arg(long = "set", value_name = "NAME=VALUE")]
+    #[arg(long = "set", value_name = "NAME=VALUE", help_heading = CLUSTER)]
     set: Vec<String>,
     /// Log level on stderr: error, warn, info, debug, trace, or a filter such as odradek_log=debug.
-    #[arg(long, value_name = "LEVEL", default_value = "warn")]
+    #[arg(long, value_name = "LEVEL", default_value = "warn", help_heading = CLUSTER)]
     log_level: String,
     /// Keep an audit log of all changes, logins, reads and writes in a topic, for `odradek audit` and the console.
-    #[arg(long)]
+    #[arg(long, help_heading = CLUSTER)]
     audit: bool,
     /// File with the machine's boot id. Tests change it to simulate a loss of power.
     #[arg(long, value_name = "PATH", default_value = KERNEL_BOOT_ID, hide = true)]
     boot_id_file: PathBuf,
     /// Path of the control socket for `odradek dev broker`; by default in a directory where that command finds it.
-    #[arg(long, value_name = "PATH")]
+    #[arg(long, value_name = "PATH", help_heading = SCRIPTS)]
     control: Option<PathBuf>,
     /// Format of the ready line.
-    #[arg(short, long, value_enum, default_value_t = Output::Text)]
+    #[arg(short, long, value_enum, default_value_t = Output::Text, help_heading = SCRIPTS)]
     output: Output,
     /// Run the command after `--` when the brokers are ready, and exit with its exit code. After a signal the code is
     /// never 0.
-    #[arg(long, requires = "command")]
+    #[arg(long, requires = "command", help_heading = SCRIPTS)]
     exec: bool,
     /// The command for --exec.
-    #[arg(last = true, requires = "exec", value_name = "CMD")]
+    #[arg(last = true, requires = "exec", value_name = "CMD", help_heading = SCRIPTS)]
     command: Vec<OsString>,
     /// The broker of the `KAFKA_*` variables.
     #[arg(skip)]

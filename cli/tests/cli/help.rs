@@ -84,6 +84,12 @@ fn help_is_grouped_and_only_commands_are_wider_than_100_columns() {
     let all = pages(&[]);
     assert_has(&all[0], "Kubernetes:\n  convert");
     assert_has(&pages(&["consume"])[0], "Connection:\n  -b, --bootstrap-server");
+    let dev = pages(&["dev"]).remove(0);
+    for start in
+        ["Addresses:\n      --listen", "Security:\n      --security-protocol", "Scripts and tests:\n      --control"]
+    {
+        assert_has(&dev, start);
+    }
     let is_command = |line: &str| line.trim_start().trim_start_matches("Usage: ").starts_with("odradek ");
     let wide: Vec<_> = all
         .iter()
