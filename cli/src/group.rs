@@ -13,7 +13,7 @@ use odradek_admin::position;
 use odradek_admin::reset::{self, PartitionOffset, ResetRequest, Selection, Target};
 use odradek_admin::settings::group_settings;
 use odradek_client::Client;
-use odradek_model::TopicName;
+use odradek_model::{TopicName, TopicPartition};
 use serde_json::json;
 
 use crate::connection::ClusterOptions;
@@ -40,13 +40,13 @@ Examples:
     odradek group reset billing --to beginning
 
   Skip 10 records of partition 3:
-    odradek group reset billing --topic orders:3 --shift 10
+    odradek group reset billing --partition orders-3 --shift 10
 
   Let a new group start at the end of a topic:
     odradek group reset audit --topic orders --to end
 
   Set exact offsets, for example those from before a reset:
-    odradek group reset billing --offsets orders:0=120,orders:1=97
+    odradek group reset billing --offsets orders-0=120,orders-1=97
 ";
 
 const ALTER_EXAMPLES: &str = "\
@@ -137,17 +137,20 @@ enum Command {
 struct Reset {
     /// Name of the group.
     group: String,
-    /// A topic, or some of its partitions; may be repeated. By default all partitions with committed offsets.
-    #[arg(long = "topic", value_name = "TOPIC[:PARTITION,...]")]
-    topics: Vec<Selection>,
+    /// A topic; may be repeated. By default all partitions with committed offsets.
+    #[arg(long = "topic", value_name = "TOPIC", value_parser = TopicName::new)]
+    topics: Vec<TopicName>,
+    /// A single partition, such as orders-3; may be repeated.
+    #[arg(long = "partition", value_name = "PARTITION", value_parser = odradek_admin::parse_partition)]
+    partitions: Vec<TopicPartition>,
     /// The new position.
     #[arg(long, value_name = "POSITION", allow_hyphen_values = true, value_parser = check_position)]
     to: Option<String>,
     /// Move the committed offsets by this number of records, backwards if it is negative.
     #[arg(long, value_name = "N", allow_hyphen_values = true)]
     shift: Option<i64>,
-    /// The new offset of each of these partitions; may be repeated.
-    #[arg(long, value_name = "TOPIC:PARTITION=OFFSET,...", value_delimiter = ',', conflicts_with = "topics")]
+    /// The new offset of each of these partitions, such as orders-3=120; may be repeated.
+    #[arg(long, value_name = "PARTITION=OFFSET,...", value_delimiter = ',', conflicts_with_all = ["topics", "partitions"])]
     offsets: Vec<PartitionOffset>,
     /// Only print the new offsets.
     #[arg(long)]
@@ -233,7 +236,8 @@ async fn alter(client: &mut Client, output: Output, Alter { group, set, unset, d
 }
 
 async fn reset(client: &mut Client, output: Output, arguments: Reset) -> anyhow::Result<()> {
-    let Reset { group, topics, to, shift, offsets, dry_run, yes } = arguments;
+    let Reset { group, topics, partitions, to, shift, offsets, dry_run, yes } = arguments;
+    let topics = Selection::list(&topics, &partitions);
     let target = to.map(Target::To).or(shift.map(Target::Shift)).unwrap_or(Target::Offsets(offsets));
     let plan = reset::plan(client, &ResetRequest { group, topics, target }).await?;
     let rows = plan.partitions.iter();

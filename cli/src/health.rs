@@ -100,7 +100,7 @@ pub(crate) fn problems_text(problems: &[Problem]) -> String {
     for problem in problems {
         let _ = writeln!(text, "\n{}", problem.summary);
         if !problem.examples.is_empty() {
-            let names: Vec<_> = problem.examples.iter().map(|one| format!("{}:{}", one.topic, one.partition)).collect();
+            let names: Vec<_> = problem.examples.iter().map(|one| format!("{}-{}", one.topic, one.partition)).collect();
             let others = problem.partitions.saturating_sub(names.len());
             let others = if others == 0 { String::new() } else { format!(" and {others} more") };
             let _ = writeln!(text, "  {}{others}", names.join(", "));

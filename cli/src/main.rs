@@ -32,7 +32,6 @@ mod login;
 mod manifest_files;
 mod next_steps;
 mod output;
-mod partition;
 mod plugin;
 mod produce;
 mod progress;

@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use anyhow::anyhow;
 use odradek_admin::settings::group_settings;
-use odradek_admin::{explain, group, queue, topic};
+use odradek_admin::{explain, group, parse_partition, queue, topic};
 use odradek_client::{Client, Error, Subject};
-use odradek_model::TopicName;
+use odradek_model::{TopicName, TopicPartition};
 use odradek_wire::ErrorCode;
 use tokio::time::timeout;
 
@@ -43,7 +43,15 @@ async fn suggestion(client: &mut Client, error: &anyhow::Error) -> Option<anyhow
     let Error::Refused { subject, .. } = cause else { return None };
     let similar = match (subject, cause.code()?) {
         (Subject::Topic(name), ErrorCode::UnknownTopicOrPartition) => {
-            most_similar(name, topic::list(client, true).await.ok()?.into_iter().map(|topic| topic.name))
+            let topics = topic::list(client, true).await.ok()?;
+            if let Ok(TopicPartition { topic, partition }) = parse_partition(name)
+                && topics.iter().any(|one| one.name == topic.as_str() && (partition as usize) < one.partitions)
+            {
+                return Some(anyhow!(
+                    "{subject} does not exist; that is the name of a partition, whose topic is {topic}"
+                ));
+            }
+            most_similar(name, topics.into_iter().map(|topic| topic.name))
         }
         (Subject::Group(name), ErrorCode::GroupIdNotFound) => {
             most_similar(name, group::list(client).await.ok()?.into_iter().map(|group| group.name))

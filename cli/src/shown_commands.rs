@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use clap::CommandFactory as _;
 use odradek_admin::reassignment::{self, Move};
-use odradek_admin::reset::{ResetRequest, Target};
+use odradek_admin::reset::{ResetRequest, Selection, Target};
 use odradek_admin::topic::{self, NewTopic, TopicChange};
 use odradek_admin::{Command, group, user};
 
@@ -38,7 +38,7 @@ fn commands_for_topics_are_understood() {
             TopicChange { name: name.to_owned(), partitions: None, set: settings, unset: vec!["-c".to_owned()] };
         check(change.command(), &[("topic", &[name]), ("partitions", &[]), set, ("unset", &["-c"])]);
         check(topic::delete_command(name), &[("topics", &[name])]);
-        let partition = format!("{name}:3");
+        let partition = format!("{name}-3");
         let request = Move { topic: name.to_owned(), partition: 3, replicas: vec![2, 0] };
         check(request.command(), &[("partition", &[&partition]), ("to", &["2", "0"])]);
         check(reassignment::cancel_command(name, 3), &[("partition", &[&partition])]);
@@ -48,16 +48,17 @@ fn commands_for_topics_are_understood() {
 #[test]
 fn commands_for_groups_and_users_are_understood() {
     for name in ["billing", "", "-", "--", "--yes", "a b,c", "'$(x)'\n", "help"] {
-        let reset = |topics: &[&str], target| {
-            let topics = topics.iter().map(|text| text.parse().unwrap()).collect();
-            ResetRequest { group: name.to_owned(), topics, target }.command()
+        let reset = |topics: &[Selection], target| {
+            ResetRequest { group: name.to_owned(), topics: topics.to_vec(), target }.command()
         };
         let group: (&str, &[&str]) = ("group", &[name]);
-        let to = reset(&["-t:1,3", "u"], Target::To("-100".to_owned()));
-        check(to, &[group, ("topics", &["-t:1,3", "u"]), ("to", &["-100"])]);
+        let some = Selection { topic: "-t".to_owned(), partitions: [1, 3].into() };
+        let to =
+            reset(&[some, Selection { topic: "u-2".to_owned(), partitions: [].into() }], Target::To("-100".to_owned()));
+        check(to, &[group, ("topics", &["u-2"]), ("partitions", &["-t-1", "-t-3"]), ("to", &["-100"])]);
         check(reset(&[], Target::Shift(-5)), &[group, ("shift", &["-5"])]);
         // More than fit into one option.
-        let texts: Vec<String> = (0..500).map(|partition| format!("-t:{partition}=7")).collect();
+        let texts: Vec<String> = (0..500).map(|partition| format!("-t-{partition}=7")).collect();
         let offsets = Target::Offsets(texts.iter().map(|text| text.parse().unwrap()).collect());
         check(reset(&[], offsets), &[group, ("offsets", &texts.iter().map(String::as_str).collect::<Vec<_>>())]);
         check(group::delete_command(name), &[("groups", &[name])]);

@@ -30,7 +30,7 @@ Examples:
   odradek topic create orders --partitions 6 --replicas 3 --set retention.ms=1d
   odradek topic describe orders
   odradek topic alter orders --partitions 12 --unset retention.ms
-  odradek topic move start orders:3 --to 2,0,1
+  odradek topic move start orders-3 --to 2,0,1
   odradek topic delete orders
 
   The names of all topics with one replica, with jq:

@@ -12,7 +12,6 @@ use serde_json::json;
 
 use crate::connection::ClusterOptions;
 use crate::output::{self, Output, UsageError, escaped, or_dash};
-use crate::partition;
 
 const EXAMPLES: &str = "\
 Examples:
@@ -37,7 +36,7 @@ Examples:
     odradek transaction abort billing-1
 
   Abort a transaction without a transactional id in `odradek transaction list --topic orders`:
-    odradek transaction abort --partition orders:3 --offset 1200";
+    odradek transaction abort --partition orders-3 --offset 1200";
 
 /// List, describe and abort transactions.
 #[derive(Debug, Args)]
@@ -82,7 +81,7 @@ struct Abort {
     /// The transactional id.
     id: Option<String>,
     /// Abort the transaction only in this partition. Use this for hanging transactions, which no coordinator will end.
-    #[arg(long, value_name = "TOPIC:N", value_parser = partition::parse, requires = "offset")]
+    #[arg(long, value_parser = odradek_admin::parse_partition, requires = "offset")]
     partition: Option<TopicPartition>,
     /// First offset of the transaction in the partition.
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(i64).range(0..), requires = "partition")]
@@ -138,7 +137,7 @@ fn open_transactions(transactions: &[OpenTransaction]) -> String {
         let _ = write!(
             text,
             "\nno coordinator ends a transaction without a transactional id; to abort it:\n  \
-             odradek transaction abort --partition {topic}:{partition} --offset {first_offset}\n"
+             odradek transaction abort --partition {topic}-{partition} --offset {first_offset}\n"
         );
     }
     text

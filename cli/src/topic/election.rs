@@ -1,10 +1,11 @@
 // SPDX-License-Identifier: Apache-2.0
 //! `odradek topic elect-unclean`: gives up the replicas that have a partition's newest records, and says what that loses.
-use clap::{ArgGroup, Args};
+use clap::Args;
 use odradek_admin::overview::{Leaderless, LeaderlessPartition, Survey};
 use odradek_admin::reset::Selection;
-use odradek_admin::{Command, election};
+use odradek_admin::{Command, election, parse_partition};
 use odradek_client::Client;
+use odradek_model::{TopicName, TopicPartition};
 use serde_json::json;
 
 use crate::output::{self, Output, count, or_dash, time};
@@ -12,17 +13,37 @@ use crate::output::{self, Output, count, or_dash, time};
 const EXAMPLES: &str = "\
 Examples:
   odradek topic elect-unclean --all --dry-run
-  odradek topic elect-unclean orders:3";
+  odradek topic elect-unclean --partition orders-3
+
+Partitions that have a leader are left alone.";
+
+/// The partitions of an election.
+#[derive(Debug, Args)]
+#[group(required = true, multiple = true)]
+pub(super) struct Partitions {
+    /// Select all partitions of these topics.
+    #[arg(value_parser = TopicName::new)]
+    topics: Vec<TopicName>,
+    /// Select one partition, such as orders-3; may be repeated.
+    #[arg(long = "partition", value_name = "PARTITION", value_parser = parse_partition)]
+    single: Vec<TopicPartition>,
+    /// Select all partitions, including the partitions of internal topics.
+    #[arg(long, conflicts_with_all = ["topics", "single"])]
+    all: bool,
+}
+
+impl Partitions {
+    /// Empty for all partitions.
+    pub(super) fn selections(&self) -> Vec<Selection> {
+        if self.all { Vec::new() } else { Selection::list(&self.topics, &self.single) }
+    }
+}
 
 #[derive(Debug, Args)]
-#[command(after_help = EXAMPLES, group = ArgGroup::new("partitions").required(true).args(["topics", "all"]))]
+#[command(after_help = EXAMPLES)]
 pub(super) struct Arguments {
-    /// Topics, or some of their partitions. Partitions that have a leader are left alone.
-    #[arg(value_name = "TOPIC[:PARTITION,...]")]
-    topics: Vec<Selection>,
-    /// Select all partitions without a leader, including the partitions of internal topics.
-    #[arg(long)]
-    all: bool,
+    #[command(flatten)]
+    partitions: Partitions,
     /// Only print what would be lost.
     #[arg(long)]
     dry_run: bool,
@@ -32,7 +53,8 @@ pub(super) struct Arguments {
 }
 
 pub(super) async fn run(client: &mut Client, output: Output, arguments: Arguments) -> anyhow::Result<()> {
-    let selections: Vec<_> = arguments.topics.iter().map(|one| (one.topic.as_str(), &one.partitions)).collect();
+    let selections = arguments.partitions.selections();
+    let selections: Vec<_> = selections.iter().map(|one| (one.topic.as_str(), &one.partitions)).collect();
     let plan = Survey::new(client).leaderless(&selections).await?;
     let (losses, partitions) = (describe_losses(&plan), count(plan.partitions.len(), "partition"));
     let changes = !arguments.dry_run && !plan.partitions.is_empty();
@@ -65,7 +87,7 @@ fn describe_losses(plan: &Leaderless) -> String {
             None => ("nothing", "all records".to_owned()),
         };
         let last_upload = or_dash(one.bucket.and_then(|copy| copy.last_upload_ms).map(time));
-        [format!("{}:{}", one.topic, one.partition), source.to_owned(), last_upload, lost]
+        [format!("{}-{}", one.topic, one.partition), source.to_owned(), last_upload, lost]
     });
     let table = output::table(["PARTITION", "REFILLED FROM", "LAST UPLOAD", "LOST"], rows);
     let mut notes = vec![
@@ -91,10 +113,10 @@ fn describe_losses(plan: &Leaderless) -> String {
 }
 
 fn describe_groups_ahead(partition: &LeaderlessPartition) -> impl Iterator<Item = String> {
-    let name = format!("{}:{}", partition.topic, partition.partition);
+    let name = format!("{}-{}", partition.topic, partition.partition);
     let end = partition.bucket.map_or(0, |copy| copy.end);
     partition.groups_ahead.iter().map(move |group| {
-        let reset = Command::new("group reset").argument(group).option("--topic", &name).option("--to", end.to_string());
+        let reset = Command::new("group reset").argument(group).option("--partition", &name).option("--to", end.to_string());
         format!("Group {group} has read further in {name}, and may skip new records. Stop it, and after the election run `{reset}`, \
              or choose a later offset if the elected replica has kept more records."
 )

@@ -2,27 +2,27 @@
 //! `odradek topic move`: starts, lists and cancels moves of replicas.
 use clap::Subcommand;
 use odradek_admin::overview::Survey;
+use odradek_admin::parse_partition;
 use odradek_admin::reassignment::{self, Move};
 use odradek_client::Client;
 use odradek_model::TopicPartition;
 use serde_json::json;
 
 use crate::output::{self, Output, joined, or_dash, size};
-use crate::partition;
 
 pub(super) const EXAMPLES: &str = "\
 Examples:
-  odradek topic move start orders:3 --to 2,0,1 --dry-run
+  odradek topic move start orders-3 --to 2,0,1 --dry-run
   odradek topic move list
-  odradek topic move cancel orders:3";
+  odradek topic move cancel orders-3";
 
 #[derive(Debug, Subcommand)]
 pub(super) enum Command {
     /// Start a move. The brokers copy the records in the background, and then delete the old replicas.
-    #[command(after_help = "Example:\n  odradek topic move start orders:3 --to 2,0,1")]
+    #[command(after_help = "Example:\n  odradek topic move start orders-3 --to 2,0,1")]
     Start {
-        /// The partition.
-        #[arg(value_name = "TOPIC:N", value_parser = partition::parse)]
+        /// The partition, such as orders-3.
+        #[arg(value_parser = parse_partition)]
         partition: TopicPartition,
         /// Ids of all brokers that hold a replica after the move, with the preferred leader first.
         #[arg(long, value_name = "BROKER,...", required = true, value_delimiter = ',')]
@@ -38,10 +38,10 @@ pub(super) enum Command {
     #[command(after_help = "Example:\n  odradek topic move list --output json")]
     List,
     /// Cancel a move. The partition keeps its old replicas.
-    #[command(after_help = "Example:\n  odradek topic move cancel orders:3")]
+    #[command(after_help = "Example:\n  odradek topic move cancel orders-3")]
     Cancel {
-        /// The partition.
-        #[arg(value_name = "TOPIC:N", value_parser = partition::parse)]
+        /// The partition, such as orders-3.
+        #[arg(value_parser = parse_partition)]
         partition: TopicPartition,
     },
 }

@@ -4,6 +4,7 @@ use clap::Args;
 use odradek_admin::reset::Selection;
 use odradek_admin::{position, recoverability, topic_name, trim};
 use odradek_client::{Client, Position};
+use odradek_model::TopicName;
 use serde_json::json;
 
 use crate::output::{self, Output, count};
@@ -11,7 +12,7 @@ use crate::output::{self, Output, count};
 const EXAMPLES: &str = "\
 Examples:
   odradek topic trim orders --before 7d --dry-run
-  odradek topic trim orders:3 --before 120
+  odradek topic trim orders --partition 3 --before 120
 
   Empty a topic, and keep its settings:
     odradek topic trim orders --before end
@@ -20,9 +21,12 @@ Examples:
 #[derive(Debug, Args)]
 #[command(after_help = format!("{EXAMPLES}\n{}", position::FORMS))]
 pub(super) struct Arguments {
-    /// A topic, or some of its partitions.
-    #[arg(value_name = "TOPIC[:PARTITION,...]")]
-    topic: Selection,
+    /// Name of the topic.
+    #[arg(value_parser = TopicName::new)]
+    topic: TopicName,
+    /// Trim only this partition; may be repeated.
+    #[arg(short, long = "partition", value_name = "N", value_parser = clap::value_parser!(i32).range(0..))]
+    partitions: Vec<i32>,
     /// Position of the first record to keep.
     #[arg(long, value_name = "POSITION", allow_hyphen_values = true, value_parser = position::parse)]
     before: Position,
@@ -35,8 +39,9 @@ pub(super) struct Arguments {
 }
 
 pub(super) async fn run(client: &mut Client, output: Output, arguments: Arguments) -> anyhow::Result<()> {
-    let Arguments { topic, before, dry_run, yes } = arguments;
-    let plan = trim::plan(client, &topic, before).await?;
+    let Arguments { topic, partitions, before, dry_run, yes } = arguments;
+    let selection = Selection { topic: topic.to_string(), partitions: partitions.into_iter().collect() };
+    let plan = trim::plan(client, &selection, before).await?;
     let rows = plan
         .partitions
         .iter()

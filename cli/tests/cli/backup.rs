@@ -350,7 +350,7 @@ fn a_past_moment_of_a_compacted_topic_returns_with_the_offsets_of_its_groups() {
     assert_has(restored["retentionNotice"].as_str().unwrap(), "--set retention.ms=7200000 --unset retention.bytes");
     assert_eq!(dev.ok(&["consume", "copy", "--exit-at-end"]), "1\n2\n");
     let page = Console::of(&dev).get("/backup", NOTHING).body;
-    assert_has(&page, "odradek group reset shop --offsets copy:0=1");
+    assert_has(&page, "odradek group reset shop --offsets copy-0=1");
     assert_has(&page, "unlimited retention");
 
     dev.ok(&["topic", "delete", "prices", "--yes"]);

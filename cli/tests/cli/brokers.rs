@@ -30,7 +30,7 @@ fn replicas(dev: &Dev, topic: &str) -> Value {
 
 fn move_to(dev: &Dev, topic: &str, brokers: &[i32]) {
     let to = brokers.iter().map(ToString::to_string).collect::<Vec<_>>().join(",");
-    dev.ok(&["topic", "move", "start", &format!("{topic}:0"), "--to", &to, "--yes"]);
+    dev.ok(&["topic", "move", "start", &format!("{topic}-0"), "--to", &to, "--yes"]);
     wait_until("the move ends", || replicas(dev, topic) == json!(brokers));
 }
 
@@ -76,7 +76,7 @@ fn health_names_the_partitions_that_a_stopped_broker_harms() {
     wait_until("the broker is fenced", || problems(&dev) == expected);
     let text = String::from_utf8(dev.run_with(&["health"], b"").stdout).unwrap();
     assert!(
-        text.starts_with("1 partition has no leader\n2 of 3 brokers up") && text.contains("  single:0\n"),
+        text.starts_with("1 partition has no leader\n2 of 3 brokers up") && text.contains("  single-0\n"),
         "{text}"
     );
     assert_eq!(dev.json(&["broker", "list"])["brokers"][victim]["state"], "down");
@@ -85,7 +85,7 @@ fn health_names_the_partitions_that_a_stopped_broker_harms() {
 
     // Without a leader to copy from, this move cannot end.
     let other = ((victim + 1) % 3).to_string();
-    dev.ok(&["topic", "move", "start", "single:0", "--to", &other]);
+    dev.ok(&["topic", "move", "start", "single-0", "--to", &other]);
     let moves = || dev.json(&["topic", "move", "list"])["moves"].take();
     wait_until("the move is listed", || column(&moves(), "removing") == json!([[victim]]));
     dev.brokers(&["restart", &id]);
@@ -98,24 +98,24 @@ fn a_move_is_checked_and_can_be_cancelled() {
     // With one byte a second, new replicas do not catch up.
     let dev = Dev::start(&["--brokers", "2", "--set", "follower.replication.throttled.rate=1"]);
     dev.ok(&["topic", "create", "wide", "--replicas", "2"]);
-    assert_eq!(dev.run_with(&["topic", "move", "start", "wide:0", "--to", "0"], b"").status.code(), Some(2));
+    assert_eq!(dev.run_with(&["topic", "move", "start", "wide-0", "--to", "0"], b"").status.code(), Some(2));
     for brokers in ["0,0", "0,7"] {
-        assert_eq!(dev.run_with(&["topic", "move", "start", "wide:0", "--to", brokers], b"").status.code(), Some(2));
+        assert_eq!(dev.run_with(&["topic", "move", "start", "wide-0", "--to", brokers], b"").status.code(), Some(2));
     }
-    assert!(dev.error(&["topic", "move", "start", "wide:1", "--to", "0"]).contains("partition wide-1 does not exist"));
-    assert!(dev.error(&["topic", "move", "cancel", "wide:0"]).contains("no replica of partition wide-0"));
+    assert!(dev.error(&["topic", "move", "start", "wide-1", "--to", "0"]).contains("partition wide-1 does not exist"));
+    assert!(dev.error(&["topic", "move", "cancel", "wide-0"]).contains("no replica of partition wide-0"));
 
     dev.ok(&["topic", "create", "t", "--replicas", "1"]);
     dev.ok_with(&["produce", "t"], format!("{}\n", "x".repeat(100_000)).repeat(150).as_bytes());
     let before = replicas(&dev, "t");
     let other = 1 - before[0].as_i64().unwrap();
-    let start = ["topic", "move", "start", "t:0", "--to", &other.to_string()];
+    let start = ["topic", "move", "start", "t-0", "--to", &other.to_string()];
     let moves = || dev.json(&["topic", "move", "list"])["moves"].take();
     let plan = dev.json(&[&start[..], &["--dry-run"]].concat());
     assert_eq!((&plan["move"]["before"], &plan["move"]["after"], moves()), (&before, &json!([other]), json!([])));
     dev.ok(&start);
     wait_until("bytes are left", || moves()[0]["adding"][0]["bytesLeft"].as_i64().is_some_and(|left| left > 0));
-    assert_eq!(dev.ok(&["topic", "move", "cancel", "t:0"]), "cancelled the move of partition t-0\n");
+    assert_eq!(dev.ok(&["topic", "move", "cancel", "t-0"]), "cancelled the move of partition t-0\n");
     wait_until("the old replicas are back", || moves() == json!([]) && replicas(&dev, "t") == before);
 }
 

@@ -188,7 +188,7 @@ fn changes(topic: &str, user: &str, broker: i64) -> [Change; 13] {
             "reset-offsets",
             json!({"group": "g", "target": {"offsets": [{"topic": "t", "partition": 0, "offset": 1}]}}),
             "/group/reset?name=g",
-            "offsets=t:0%3D1",
+            "offsets=t-0%3D1",
         ),
         change("delete-group", json!({"name": "g"}), "/group/delete?name=g", "confirm=g"),
         change(
@@ -399,12 +399,12 @@ fn a_reset_commits_the_offsets_of_its_preview_and_its_command_takes_it_back() {
 
     let location = console.post(&URL.replace('?', "/preview?"), NOTHING, "topic=&to=end");
     let preview = console.get(location.header("location").unwrap(), NOTHING).body;
-    assert_eq!(between(&preview, "name=\"offsets\" value=\"", "\""), "t:0=3");
+    assert_eq!(between(&preview, "name=\"offsets\" value=\"", "\""), "t-0=3");
     dev.ok_with(&["produce", "t"], b"3\n4\n");
-    for form in ["to=end", "to=end&offsets=t:0%3D6"] {
+    for form in ["to=end", "to=end&offsets=t-0%3D6"] {
         assert_eq!((console.post(URL, NOTHING, form).status, committed()), (409, json!(1)), "{form}");
     }
-    let done = console.post(URL, NOTHING, "to=end&offsets=t:0%3D3");
+    let done = console.post(URL, NOTHING, "to=end&offsets=t-0%3D3");
     assert_eq!((done.status, committed()), (303, json!(3)));
 
     let page = console.get(done.header("location").unwrap(), &done.cookie()).body;
@@ -415,7 +415,7 @@ fn a_reset_commits_the_offsets_of_its_preview_and_its_command_takes_it_back() {
     let mut member = dev.command(&["consume", "t", &format!("--group={GROUP}")]).spawn().unwrap();
     wait_until("the group has a member", || described()["state"] == "Stable");
     let preview = console.get(&format!("{URL}&to=0"), NOTHING).body;
-    let refused = console.post(URL, NOTHING, "to=0&offsets=t:0%3D0");
+    let refused = console.post(URL, NOTHING, "to=0&offsets=t-0%3D0");
     let id = described()["members"][0]["id"].take();
     member.kill().unwrap();
     member.wait().unwrap();

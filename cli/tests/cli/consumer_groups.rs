@@ -68,7 +68,7 @@ fn all_views_show_the_members_and_what_the_group_waits_for() {
     let page = |path: &str| Console::of(&dev).get(path, NOTHING).body;
     set_group_config(&dev, "consumer.session.timeout.ms", "60000");
     dev.ok_with(&["produce", "t", "-p", "0"], b"0\n1\n2\n");
-    dev.ok(&["group", "reset", "g", "--offsets", "t:0=1"]);
+    dev.ok(&["group", "reset", "g", "--offsets", "t-0=1"]);
     let first = member(&dev, "first");
     eventually(TIMEOUT, || Ok(first.poll(Duration::from_millis(100)).context("no record")?.map(drop)?)).unwrap();
     let text = poll_until(&dev, &[&first], "Stable, 1 member");
@@ -109,7 +109,7 @@ fn an_empty_consumer_group_can_be_reset_and_deleted() {
     assert_has(dev.json(&["group", "describe", "g"])["members"][0]["consumer"]["regex"].as_str().unwrap(), "^t.*");
     drop(member);
     poll_until(&dev, &[], "Empty, 0 members, coordinated by broker 0 type consumer");
-    dev.ok(&["group", "reset", "g", "--offsets", "t:1=0"]);
+    dev.ok(&["group", "reset", "g", "--offsets", "t-1=0"]);
     assert_eq!(dev.json(&["group", "describe", "g"])["partitions"][0]["committed"], 0);
     dev.ok(&["group", "delete", "g", "--yes"]);
     assert_has(&dev.error(&["group", "describe", "g"]), "group g does not exist");

@@ -50,12 +50,12 @@ fn a_group_continues_where_it_stopped_and_can_be_reset() {
     assert_eq!(reset(&["--to", "4"]), 4);
     assert_eq!(reset(&["--shift", "-1"]), 3);
     assert_eq!(reset(&["--shift", "100"]), 6);
-    assert_eq!(reset(&["--to", "-2", "--topic", "t:0"]), 4);
+    assert_eq!(reset(&["--to", "-2", "--partition", "t-0"]), 4);
     assert_eq!(reset(&["--to", "1h"]), 0);
     assert_eq!(reset(&["--to", "2100-01-01"]), 6);
-    assert_eq!(reset(&["--offsets", "t:0=2"]), 2);
-    assert_eq!(reset(&["--offsets", "t:0=99"]), 6);
-    assert!(dev.error(&["group", "reset", "g", "--offsets", "t:0=1,t:1=1"]).contains("partition t-1 does not exist"));
+    assert_eq!(reset(&["--offsets", "t-0=2"]), 2);
+    assert_eq!(reset(&["--offsets", "t-0=99"]), 6);
+    assert!(dev.error(&["group", "reset", "g", "--offsets", "t-0=1,t-1=1"]).contains("partition t-1 does not exist"));
     assert_eq!(committed(), 6);
     dev.ok(&["group", "reset", "g", "--to", "3"]);
     assert_eq!(dev.ok(&["consume", "t", "-g", "g", "-e"]), "3\n4\n5\n");
@@ -124,8 +124,8 @@ fn lag_is_shown_for_all_groups_or_for_those_of_a_topic() {
         dev.ok(&["topic", "create", topic]);
         dev.ok_with(&["produce", topic], b"0\n1\n2\n");
     }
-    dev.ok(&["group", "reset", "both", "--offsets", "a:0=1,b:0=0"]);
-    dev.ok(&["group", "reset", "done", "--offsets", "b:0=3"]);
+    dev.ok(&["group", "reset", "both", "--offsets", "a-0=1,b-0=0"]);
+    dev.ok(&["group", "reset", "done", "--offsets", "b-0=3"]);
     let groups = |arguments: &[&str]| dev.json(&[&["group", "lag"], arguments].concat())["groups"].take();
     let lags = |groups: &Value| -> Value {
         groups.as_array().unwrap().iter().map(|group| json!([group["name"], group["lag"]])).collect()

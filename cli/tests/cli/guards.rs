@@ -16,7 +16,7 @@ fn a_reset_asks_before_it_skips_records_and_takes_no_time_for_an_offset() {
     for _ in 0..3 {
         dev.ok(&["produce", "t", "--create", "--value", "a"]);
     }
-    dev.ok(&["group", "reset", "g", "--offsets", "t:0=0"]);
+    dev.ok(&["group", "reset", "g", "--offsets", "t-0=0"]);
     let committed = || dev.json(&["group", "describe", "g"])["partitions"][0]["committed"].take();
     let preview = |to: &str| Console::of(&dev).get(&format!("/group/reset?name=g&to={to}"), NOTHING).body;
     let time = dev.records("t", &[])[1]["timestamp"].to_string();
@@ -45,7 +45,7 @@ fn a_reset_counts_the_records_that_exist_also_without_a_committed_offset() {
     for partition in ["0", "1"] {
         dev.ok_with(&["produce", "t", "-p", partition], b"0\n1\n2\n");
     }
-    dev.ok(&["group", "reset", "g", "--offsets", "t:0=0"]);
+    dev.ok(&["group", "reset", "g", "--offsets", "t-0=0"]);
     dev.ok(&["topic", "trim", "t", "--before", "1", "--yes"]);
     let preview = Console::of(&dev).get("/group/reset?name=g&topic=t&to=end", NOTHING).body;
     for text in [dev.refusal(&["group", "reset", "g", "--topic", "t", "--to", "end"]), preview] {
@@ -71,7 +71,7 @@ fn fewer_replicas_and_a_shorter_retention_need_a_confirmation() {
             "from 7 d to 7 ms",
             json!(["7", 3]),
         ),
-        ("topic move start t:0 --to 1", "move-replicas", "partition=0&replicas=1", "fall from 3 to 1", json!(["7", 1])),
+        ("topic move start t-0 --to 1", "move-replicas", "partition=0&replicas=1", "fall from 3 to 1", json!(["7", 1])),
     ] {
         let (before, url) = (state(), format!("/topics/t/{page}"));
         assert_has(&dev.refusal(&command.split(' ').collect::<Vec<_>>()), warning);
@@ -142,7 +142,7 @@ fn a_name_neither_controls_a_terminal_nor_hides_in_a_page() {
     const NAME: &str = "a\u{1b}[2J\u{1b}]0;x\u{7}\nforged\u{9b}\u{202e}\u{115f}";
     let dev = Dev::start(&[ONE_OFFSETS_PARTITION]);
     dev.ok(&["topic", "create", "t"]);
-    dev.ok(&["group", "reset", NAME, "--offsets", "t:0=0"]);
+    dev.ok(&["group", "reset", NAME, "--offsets", "t-0=0"]);
     assert_eq!(dev.json(&["group", "list"])[0]["name"], NAME);
     assert_has(&Console::of(&dev).get("/groups", NOTHING).body, "data-invisible=\"U+202E\"");
     let producer = TransactionalProducer::start(dev.bootstrap(), NAME).unwrap();

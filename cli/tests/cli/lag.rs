@@ -117,7 +117,8 @@ impl History {
             0..8 => drop(dev.ok(&[
                 "topic",
                 "trim",
-                &format!("{topic}:0"),
+                topic,
+                "--partition=0",
                 "--before",
                 &self.offset(random).to_string(),
                 "--yes",
@@ -201,7 +202,7 @@ fn deleted_records_and_missing_or_wrong_offsets_are_named() {
     dev.ok(&["topic", "create", "t", "--partitions", "2"]);
     for (partition, start) in [("0", "400"), ("1", "500")] {
         write(&dev, "t", partition, 0..500, now_ms());
-        dev.ok(&["topic", "trim", &format!("t:{partition}"), "--before", start, "--yes"]);
+        dev.ok(&["topic", "trim", "t", &format!("--partition={partition}"), "--before", start, "--yes"]);
     }
     // The worst is the first.
     let groups = [

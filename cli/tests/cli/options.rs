@@ -116,12 +116,32 @@ fn until_ends_before_its_position_also_for_a_group() {
 fn a_misspelt_name_gets_a_suggestion() {
     let dev = Dev::start(&[ONE_OFFSETS_PARTITION]);
     dev.ok(&["topic", "create", "orders"]);
-    dev.ok(&["group", "reset", "billing", "--offsets", "orders:0=0"]);
+    dev.ok(&["group", "reset", "billing", "--offsets", "orders-0=0"]);
     for command in [&["topic", "describe"][..], &["produce"], &["consume"], &["group", "lag", "--topic"]] {
         assert_has(&dev.error(&[command, &["Order"]].concat()), "topic Order does not exist; did you mean orders?");
     }
     assert_has(&dev.error(&["group", "describe", "filling"]), "did you mean billing?");
     assert_has(&dev.error(&["consume", "payments"]), "topic create payments");
+}
+
+#[test]
+fn a_topic_whose_name_ends_in_a_number_is_not_taken_for_a_partition() {
+    let dev = Dev::start(&[ONE_OFFSETS_PARTITION]);
+    dev.ok(&["topic", "create", "orders", "--partitions=3"]);
+    dev.ok(&["produce", "orders", "--partition=2", "--value=kept"]);
+    let trim = ["topic", "trim", "orders-2", "--before=end", "--yes"];
+    assert_has(&dev.error(&trim), "that is the name of a partition, whose topic is orders");
+    dev.ok(&["produce", "orders-2", "--create", "--value=deleted"]);
+    dev.ok(&trim);
+    assert_eq!([dev.ok(&["consume", "orders", "-e"]), dev.ok(&["consume", "orders-2", "-e"])], ["kept\n", ""]);
+    for (option, topic, partition) in [
+        ("--partition=orders-2", "orders", 2),
+        ("--topic=orders-2", "orders-2", 0),
+        ("--partition=orders-2-0", "orders-2", 0),
+    ] {
+        let plan = dev.json(&["group", "reset", "g", option, "--to=end", "--dry-run"]);
+        assert_eq!(plan["partitions"], json!([{"topic": topic, "partition": partition, "before": null, "after": 1}]));
+    }
 }
 
 #[test]

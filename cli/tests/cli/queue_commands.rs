@@ -29,7 +29,7 @@ fn a_queue_exists_from_its_creation_and_a_second_creation_resets_nothing() {
     assert_eq!(again["changedSettings"], json!({"share.delivery.count.limit": "3"}));
     assert_eq!(dev.ok(&["consume", "new", "--queue=new", "-e"]), "b\n");
 
-    dev.ok(&["group", "reset", "classic", "--offsets=new:0=1"]);
+    dev.ok(&["group", "reset", "classic", "--offsets=new-0=1"]);
     for command in ["create", "describe", "peek", "purge", "delete"] {
         assert_has(&dev.error(&["queue", command, "classic"]), "not a queue");
     }
@@ -111,7 +111,7 @@ fn a_deleted_queue_leaves_only_its_topics() {
         assert_eq!(dev.json(&["queue", "create", "q", "--topic", topic])["deadLetterTopic"], format!("dlq.{topic}"));
         assert_has(&dev.ok(&["group", "delete", "q", "--yes"]), "odradek queue delete q");
     }
-    dev.ok(&["group", "reset", "q.redrive", "--offsets=t:0=0"]);
+    dev.ok(&["group", "reset", "q.redrive", "--offsets=t-0=0"]);
     assert_has(&dev.ok(&["queue", "delete", "q", "--yes"]), "q.redrive stays");
     assert_eq!(dev.json(&["group", "settings", "q"]), defaults);
 }

@@ -65,7 +65,7 @@ fn a_worker_takes_only_the_jobs_that_it_prints_from_all_leaders() {
 #[test]
 fn jobs_that_a_trim_removes_are_counted_with_and_without_workers() {
     let dev = start(&[]);
-    let trim = |offset: &str| dev.ok(&["topic", "trim", "t:0", "--before", offset, "--yes"]);
+    let trim = |offset: &str| dev.ok(&["topic", "trim", "t", "--partition=0", "--before", offset, "--yes"]);
     dev.ok_with(&["produce", "t", "-p0"], "job\n".repeat(10).as_bytes());
     // The first two records are deleted before the queue exists, so they were never its jobs.
     trim("2");
@@ -188,7 +188,7 @@ fn a_queue_is_purged_replayed_and_deleted() {
     dev.ok(&["group", "delete", "q", "--yes"]);
     assert_has(&dev.error(&["group", "describe", "q"]), "group q does not exist");
 
-    dev.ok(&["group", "reset", "classic", "--offsets=t:0=1"]);
+    dev.ok(&["group", "reset", "classic", "--offsets=t-0=1"]);
     assert_has(&dev.error(&["consume", "t", "--queue=classic", "-e"]), "not a share group");
     assert_has(&dev.error(&["group", "redrive", "classic"]), "not a queue");
 }
@@ -197,10 +197,10 @@ fn a_queue_is_purged_replayed_and_deleted() {
 fn a_reset_before_the_first_use_creates_a_share_group() {
     let dev = start(&[]);
     dev.ok_with(&["produce", "t", "-p0"], b"a\nb\nc\n");
-    dev.ok(&["group", "reset", "q", "--offsets=t:0=1"]);
+    dev.ok(&["group", "reset", "q", "--offsets=t-0=1"]);
     assert_eq!(work(&dev, &["--acknowledge=reject"]).len(), 2);
     await_jobs(&dev, [0, 0, 0, 2]);
-    dev.ok(&["group", "reset", "q.redrive", "--offsets=dlq.t:0=1"]);
+    dev.ok(&["group", "reset", "q.redrive", "--offsets=dlq.t-0=1"]);
     assert_eq!(dev.json(&["group", "redrive", "q", "--yes"])["redriven"], 1);
 }
 

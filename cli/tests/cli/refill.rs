@@ -19,19 +19,22 @@ fn an_unclean_election_says_where_the_backup_ends_and_refills_the_partition() {
     let moves_end = || wait_until("the moves end", || dev.json(&["topic", "move", "list"])["moves"] == json!([]));
     for (topic, is_excluded) in [("clicks", true), ("orders", false)] {
         dev.ok(&["topic", "create", topic, "--replicas=1", &format!("--set=remote.log.copy.disable={is_excluded}")]);
-        dev.ok(&["topic", "move", "start", &format!("{topic}:0"), "--to", &lost.to_string()]);
+        dev.ok(&["topic", "move", "start", &format!("{topic}-0"), "--to", &lost.to_string()]);
         moves_end();
         dev.ok_with(&["produce", topic], b"a\nb\n");
     }
     wait_for_backup(&dev);
     assert_has(&dev.ok(&["topic", "elect-unclean", "--all"]), "has a leader");
-    assert_has(&error_line(&dev.run_with(&["topic", "elect-unclean", "orders:1"], b"")), "has no partition 1");
+    assert_has(
+        &error_line(&dev.run_with(&["topic", "elect-unclean", "--partition=orders-1"], b"")),
+        "has no partition 1",
+    );
 
     dev.brokers(&["kill", &lost.to_string()]);
     let dry_run = ["topic", "elect-unclean", "clicks", "orders", "--dry-run"];
     wait_until("the partitions lose their leader", || !dev.run_with(&dry_run, b"").status.success());
-    assert_has(&dev.error(&dry_run), "odradek topic move start clicks:0");
-    for partition in ["clicks:0", "orders:0"] {
+    assert_has(&dev.error(&dry_run), "odradek topic move start clicks-0");
+    for partition in ["clicks-0", "orders-0"] {
         dev.ok(&["topic", "move", "start", partition, "--to", &empty.to_string()]);
     }
     wait_until("the new replicas answer", || dev.run_with(&dry_run, b"").status.success());

@@ -72,7 +72,7 @@ fn all_views_show_the_tasks_and_what_the_group_waits_for() {
     }
     dev.ok(&["topic", "create", "t", "--partitions", "2"]);
     dev.ok_with(&["produce", "t", "-p", "0"], b"0\n1\n2\n");
-    dev.ok(&["group", "reset", "g", "--offsets", "t:0=1"]);
+    dev.ok(&["group", "reset", "g", "--offsets", "t-0=1"]);
     let mut members = ["first", "second"].map(join);
     let group = heartbeat_until(&dev, &mut members[..1], "NotReady");
     assert_has(group["verdicts"][0]["explanation"].as_str().unwrap(), "small");

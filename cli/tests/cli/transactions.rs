@@ -31,7 +31,7 @@ fn an_open_transaction_holds_up_readers_until_it_is_aborted() {
     // Offset 1 has the end of the first transaction.
     assert_eq!((&row["firstOffset"], &row["transactionalId"]), (&json!(2), &json!("billing")));
 
-    let only_here = ["transaction", "abort", "--partition", "t:0", "--offset", "2", "--yes"];
+    let only_here = ["transaction", "abort", "--partition", "t-0", "--offset", "2", "--yes"];
     assert!(dev.error(&only_here).contains("`odradek transaction abort billing`"));
     assert_eq!(dev.run_with(&["transaction", "abort", "billing"], b"").status.code(), Some(2));
     assert_eq!(dev.ok(&["transaction", "abort", "billing", "--yes"]), "aborted the transaction of billing\n");

@@ -26,7 +26,7 @@ impl Move {
     /// The command that starts the move.
     pub fn command(&self) -> Command {
         let brokers = self.replicas.iter().map(ToString::to_string).collect::<Vec<_>>().join(",");
-        Command::new("topic move start").argument(format!("{}:{}", self.topic, self.partition)).option("--to", brokers)
+        Command::new("topic move start").argument(format!("{}-{}", self.topic, self.partition)).option("--to", brokers)
     }
 }
 
@@ -115,7 +115,7 @@ pub async fn cancel(client: &mut Client, topic: &str, partition: i32) -> Result<
 
 /// The command that cancels a move.
 pub fn cancel_command(topic: &str, partition: i32) -> Command {
-    Command::new("topic move cancel").argument(format!("{topic}:{partition}"))
+    Command::new("topic move cancel").argument(format!("{topic}-{partition}"))
 }
 
 #[cfg(test)]

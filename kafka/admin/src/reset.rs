@@ -15,9 +15,10 @@ use crate::command::Command;
 use crate::error::{Error, topic_name};
 use crate::group::{self, Member};
 use crate::overview::{REDRIVE_SUFFIX, grouped_digits};
+use crate::partition::parse_partition;
 use crate::position;
 
-/// A topic, or some of its partitions. As text `orders` or `orders:1,3`.
+/// A topic, or some of its partitions.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Selection {
@@ -28,32 +29,19 @@ pub struct Selection {
     pub partitions: BTreeSet<i32>,
 }
 
-impl FromStr for Selection {
-    type Err = String;
-
-    fn from_str(text: &str) -> Result<Self, String> {
-        let (topic, partitions) = text.split_once(':').unwrap_or((text, ""));
-        let topic = TopicName::new(topic).map_err(|error| error.to_string())?.to_string();
-        let partitions = partitions.split(',').filter(|index| !index.is_empty()).map(parse_index);
-        Ok(Self { topic, partitions: partitions.collect::<Result<_, _>>()? })
-    }
-}
-
-fn parse_index(text: &str) -> Result<i32, String> {
-    text.parse().ok().filter(|index| *index >= 0).ok_or_else(|| format!("{text:?} is not a partition"))
-}
-
-impl fmt::Display for Selection {
-    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        formatter.write_str(&self.topic)?;
-        for (number, index) in self.partitions.iter().enumerate() {
-            write!(formatter, "{}{index}", if number == 0 { ':' } else { ',' })?;
+impl Selection {
+    /// Selects these whole topics and these single partitions, with one selection for each topic.
+    pub fn list(topics: &[TopicName], partitions: &[TopicPartition]) -> Vec<Self> {
+        let mut selected = BTreeMap::<&TopicName, BTreeSet<i32>>::new();
+        for partition in partitions {
+            selected.entry(&partition.topic).or_default().insert(partition.partition);
         }
-        Ok(())
+        selected.extend(topics.iter().map(|topic| (topic, BTreeSet::new())));
+        selected.into_iter().map(|(topic, partitions)| Self { topic: topic.to_string(), partitions }).collect()
     }
 }
 
-/// An offset in a partition. As text `orders:3=120`.
+/// An offset in a partition. As text `orders-3=120`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct PartitionOffset {
@@ -69,20 +57,17 @@ impl FromStr for PartitionOffset {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
-        let expected = || "expected TOPIC:PARTITION=OFFSET, for example orders:3=120".to_owned();
-        let (topic, rest) = text.split_once(':').ok_or_else(expected)?;
-        let (partition, offset) = rest.split_once('=').ok_or_else(expected)?;
-        Ok(Self {
-            topic: TopicName::new(topic).map_err(|error| error.to_string())?.to_string(),
-            partition: parse_index(partition)?,
-            offset: offset.parse().ok().filter(|offset| *offset >= 0).ok_or_else(expected)?,
-        })
+        let expected = || "expected PARTITION=OFFSET, for example orders-3=120".to_owned();
+        let (partition, offset) = text.split_once('=').ok_or_else(expected)?;
+        let TopicPartition { topic, partition } = parse_partition(partition)?;
+        let offset = offset.parse().ok().filter(|offset| *offset >= 0).ok_or_else(expected)?;
+        Ok(Self { topic: topic.to_string(), partition, offset })
     }
 }
 
 impl fmt::Display for PartitionOffset {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(formatter, "{}:{}={}", self.topic, self.partition, self.offset)
+        write!(formatter, "{}-{}={}", self.topic, self.partition, self.offset)
     }
 }
 
@@ -114,7 +99,13 @@ pub struct ResetRequest {
 impl ResetRequest {
     /// The command that plans and executes this request.
     pub fn command(&self) -> Command {
-        let command = Command::new("group reset").argument(&self.group).options("--topic", &self.topics);
+        let topics = self.topics.iter().filter(|one| one.partitions.is_empty()).map(|one| &one.topic);
+        let partitions =
+            self.topics.iter().flat_map(|one| one.partitions.iter().map(|index| format!("{}-{index}", one.topic)));
+        let command = Command::new("group reset")
+            .argument(&self.group)
+            .options("--topic", topics)
+            .options("--partition", partitions);
         match &self.target {
             Target::To(position) => command.option("--to", position),
             Target::Shift(records) => command.option("--shift", records),
@@ -393,20 +384,21 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_selection_has_a_topic_and_may_have_partitions() {
-        let parse = |text: &str| text.parse::<Selection>().map(|found| found.to_string());
-        assert_eq!(parse("orders").as_deref(), Ok("orders"));
-        assert_eq!(parse("orders:3,1").as_deref(), Ok("orders:1,3"));
-        for wrong in ["", ":1", "orders:x", "orders:-1", "a b"] {
-            assert!(parse(wrong).is_err(), "{wrong}");
-        }
+    fn a_whole_topic_includes_its_selected_partitions() {
+        let partitions = ["orders-3", "orders-2-0", "orders-1"].map(|text| parse_partition(text).unwrap());
+        let topics = Selection::list(&[TopicName::new("orders-2").unwrap()], &partitions);
+        let command = ResetRequest { group: "g".to_owned(), topics, target: Target::Shift(1) }.command();
+        assert_eq!(
+            command.to_string(),
+            "odradek group reset g --topic orders-2 --partition orders-1 --partition orders-3 --shift 1"
+        );
     }
 
     #[test]
     fn each_partition_has_one_offset() {
-        let offset: PartitionOffset = "orders:3=9223372036854775807".parse().unwrap();
+        let offset: PartitionOffset = "orders-3=9223372036854775807".parse().unwrap();
         assert_eq!(offset, PartitionOffset { topic: "orders".to_owned(), partition: 3, offset: i64::MAX });
-        for wrong in ["", "orders", "orders:3", "orders=1", "orders:3=", "orders:3=-1", "orders:-1=1", ":0=1"] {
+        for wrong in ["", "orders", "orders-3", "orders=1", "orders-3=", "orders-3=-1", "orders_3=1", "-0=1"] {
             assert!(wrong.parse::<PartitionOffset>().is_err(), "{wrong}");
         }
         assert!(check_offsets(std::slice::from_ref(&offset)).is_ok());
@@ -428,10 +420,10 @@ mod tests {
             is_queue: false,
             repeats_jobs: false,
         };
-        assert_eq!(plan.command().to_string(), "odradek group reset 'a b' --offsets orders:0=0,orders:1=0,orders:2=0");
+        assert_eq!(plan.command().to_string(), "odradek group reset 'a b' --offsets orders-0=0,orders-1=0,orders-2=0");
         assert_eq!(
             plan.undo_command().unwrap().to_string(),
-            "odradek group reset 'a b' --offsets orders:0=7,orders:2=9"
+            "odradek group reset 'a b' --offsets orders-0=7,orders-2=9"
         );
         plan.partitions = vec![change(1, None)];
         assert_eq!(plan.undo_command(), None);

@@ -55,7 +55,7 @@ export function changesOf(name) {
     change(
       "Reset offsets",
       group,
-      [`/group/reset?name=${name}`, { offsets: `${name}:0=0` }],
+      [`/group/reset?name=${name}`, { offsets: `${name}-0=0` }],
       ["/changes/reset-offsets", { group: name, topics: [], target: { to: "beginning" } }],
       ["consumer-groups", ["--reset-offsets", "--group", name, "--topic", name, "--to-earliest", "--execute"]],
     ),

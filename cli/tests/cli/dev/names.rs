@@ -57,7 +57,7 @@ fn a_broker_restarts_with_topics_groups_and_users_that_are_named_like_its_files(
     );
     for name in &names {
         dev.ok_with(&["produce", "--create", "--", name], name.as_bytes());
-        dev.ok(&["group", "reset", &format!("--offsets={name}:0=0"), "--yes", "--", name]);
+        dev.ok(&["group", "reset", &format!("--offsets={name}-0=0"), "--yes", "--", name]);
         dev.ok_with(&["user", "create", "--", name], b"password");
     }
     assert_eq!(dev.stop(), Some(0));

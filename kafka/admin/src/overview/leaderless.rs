@@ -114,8 +114,8 @@ impl Survey<'_> {
 
     fn unanswered(&self, topic: &str, partition: i32) -> Error {
         let advice = format!(
-            "no replica of partition {topic}:{partition} has answered; start one of its brokers, with an empty volume if \
-             necessary, or add a running broker with `odradek topic move start {topic}:{partition} --to BROKER`."
+            "no replica of partition {topic}-{partition} has answered; start one of its brokers, with an empty volume if \
+             necessary, or add a running broker with `odradek topic move start {topic}-{partition} --to BROKER`."
         );
         Error::Conflict([&[advice], self.missing()].concat().join(" "))
     }

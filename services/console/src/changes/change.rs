@@ -222,8 +222,8 @@ impl Change {
                 ("restore topic", format!("{name} with id {} as {}", request.topic.id, request.target()))
             }
             Self::PurgeTopic(topic) => ("purge topic", format!("{name} with id {}", topic.id)),
-            Self::MoveReplicas(request) => ("move replicas", format!("{name}:{}", request.partition)),
-            Self::CancelMove(request) => ("cancel move", format!("{name}:{}", request.partition)),
+            Self::MoveReplicas(request) => ("move replicas", format!("{name}-{}", request.partition)),
+            Self::CancelMove(request) => ("cancel move", format!("{name}-{}", request.partition)),
             Self::ResetOffsets(_) => ("reset offsets", name),
             Self::DeleteGroup(_) => ("delete group", name),
             Self::CreateUser(_) => ("create user", name),

@@ -1,10 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
 //! The forms that reset the offsets of a group, and delete a group.
 use maud::{Html, html};
-use odradek_admin::Error;
 use odradek_admin::acl::Operation;
 use odradek_admin::group::{self, Member};
-use odradek_admin::reset::{self, OffsetChange, PartitionOffset, ResetPlan, ResetRequest, Target};
+use odradek_admin::reset::{self, OffsetChange, PartitionOffset, ResetPlan, ResetRequest, Selection, Target};
+use odradek_admin::{Error, parse_partition, topic_name};
 use odradek_client::Client;
 
 use super::change::{Change, Deletion};
@@ -41,7 +41,9 @@ pub(super) static RESET: Form = Form {
         vec![
             Field::text("topic", "Topic", input.get("topic"))
                 .placeholder("All that the group reads")
-                .hint("A topic, or some of its partitions: orders:0,3. Separate several topics by spaces."),
+                .hint("Separate several topics by spaces."),
+            Field::text("partitions", "Single partitions", input.get("partitions"))
+                .hint("Instead of a whole topic, such as orders-0 orders-3."),
             Field::select("kind", "Reset to", input.get("kind"), &POSITIONS),
             Field::text("to", "Number or time", input.get("to")).hint("A time has the form 2026-08-01T12:00:00Z."),
         ]
@@ -73,8 +75,9 @@ fn object(input: &Input) -> Object {
 }
 
 fn request(input: &Input) -> Result<ResetRequest, Error> {
-    let topics = input.get("topic").split_whitespace().map(str::parse).collect::<Result<_, String>>();
-    let topics = topics.map_err(|message| Error::invalid("topic", message))?;
+    let topics = input.get("topic").split_whitespace().map(topic_name).collect::<Result<Vec<_>, _>>()?;
+    let partitions = input.get("partitions").split_whitespace().map(parse_partition).collect::<Result<Vec<_>, _>>();
+    let topics = Selection::list(&topics, &partitions.map_err(|message| Error::invalid("partitions", message))?);
     let position = match input.get("kind") {
         "" => input.required("to")?,
         kind if kind.contains('N') => kind.replacen('N', &input.number::<u32>("to")?.to_string(), 1),
@@ -126,7 +129,7 @@ fn preview(plan: &ResetPlan, input: &Input) -> Html {
             @for warning in plan.adjustment.iter().chain(&plan.warning()) { (notice(Tone::Warning, warning)) }
             @if plan.is_queue { p { "The queue delivers all jobs from the new offsets on, also finished ones." } }
             input type="hidden" name="offsets" value=(offsets.collect::<Vec<_>>().join(","));
-            @for name in ["topic", "kind", "to"] { input type="hidden" name=(name) value=(input.get(name)); }
+            @for name in ["topic", "partitions", "kind", "to"] { input type="hidden" name=(name) value=(input.get(name)); }
             // Compacted topics and transactions have offsets without a record.
             (facts([
                 ("Partitions", html! { (number(plan.partitions.len())) }),

@@ -100,7 +100,7 @@ fn a_group_has_members_assignments_and_lags() -> Result<()> {
     native::create_topic(&bootstrap, "t", 2, &[])?;
     odradek(&bootstrap, "produce t -p 0", "a\nb")?;
     odradek(&bootstrap, "produce t -p 1", "a\nb\nc")?;
-    odradek(&bootstrap, "group reset a/b --offsets t:0=1,t:1=0 --yes", "")?;
+    odradek(&bootstrap, "group reset a/b --offsets t-0=1,t-1=0 --yes", "")?;
     let consumer = native::consumer(&bootstrap, "a/b", &[("client.id", "me"), ("enable.auto.commit", "false")])?;
     consumer.subscribe(&["t"])?;
     eventually(TIMEOUT, || {

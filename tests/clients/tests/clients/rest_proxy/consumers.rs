@@ -239,7 +239,7 @@ fn latest_is_committed_for_kafka_clients_without_replacing_an_offset() -> Result
     let cluster = cluster_with(2, "0\n1\n")?;
     let (api, bootstrap, latest) = (cluster.rest_proxy(), cluster.bootstrap(), json!({"auto.offset.reset": "latest"}));
     write(&cluster, 1, "0\n")?;
-    odradek(&bootstrap, "group reset empty --offsets t:1=0 --yes", "")?;
+    odradek(&bootstrap, "group reset empty --offsets t-1=0 --yes", "")?;
     Instance::subscribed(&api, "empty", &latest)?;
     assert_eq!(native::committed_offsets(&bootstrap, "empty", "t", 2)?, [Some(2), Some(0)]);
 

@@ -87,7 +87,7 @@ fn each_receipt_has_its_own_outcome_and_answer() -> Result<()> {
     assert_eq!(acknowledge(&api, &json!({"accept": vec![""; 1001]}))?, [400]);
     assert_eq!(api.call(RECEIVE, &json!({"topic": "t", "max": 0}))?.0, 400);
     assert_eq!(api.call(RECEIVE, &json!({"topic": "missing"}))?.0, 404);
-    odradek(&dev.bootstrap(), "group reset classic --offsets=t:0=1", "")?;
+    odradek(&dev.bootstrap(), "group reset classic --offsets=t-0=1", "")?;
     assert_eq!(api.call("POST /api/v1/queues/classic/receive", &json!({"topic": "t"}))?.0, 409);
     Ok(())
 }

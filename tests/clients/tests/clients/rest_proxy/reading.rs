@@ -160,7 +160,7 @@ fn a_stream_continues_on_another_replica_through_all_changes_of_its_topic() -> R
     assert_eq!(Stream::open(&api, "partition=2&from=0")?.resume(&api, "partition=2")?.value()?, "in a new partition");
 
     run("produce t -p 0", "deleted\nkept")?;
-    run("topic trim t:0 --before 2 --yes", "")?;
+    run("topic trim t --partition 0 --before 2 --yes", "")?;
     let mut stream = stream.resume(&other.api, "")?;
     let skipped = stream.expect("skipped")?;
     assert_eq!(json!([skipped["from"], skipped["to"], stream.value()?]), json!([1, 2, "kept"]));
