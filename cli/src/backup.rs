@@ -1,6 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
-//! `odradek backup`: lists, describes and verifies the backups in a bucket. It needs no broker, and only reads the bucket.
+//! `odradek backup`: shows the state of a cluster's backup, and lists, describes and verifies the backups in a bucket.
+//! Only the state needs a broker. The other commands read the bucket, and never change it.
 mod report;
+mod status;
 
 use std::process::ExitCode;
 
@@ -13,6 +15,7 @@ use odradek_client::Position;
 use odradek_model::ClusterId;
 use parking_lot::Mutex;
 
+use crate::connection::ClusterOptions;
 use crate::next_steps;
 use crate::output::{self, Output, UsageError};
 use crate::progress::Progress;
@@ -27,11 +30,13 @@ const DEFAULT_LISTED_SNAPSHOTS: usize = 100;
 
 const EXAMPLES: &str = "\
 Examples:
+  odradek backup status
   odradek backup list s3://backups/kafka
   odradek backup describe s3://backups/kafka
   odradek backup verify s3://backups/kafka --max-age 1h
 
-Credentials come from the environment. They only have to allow reading and listing.";
+`status` asks the cluster. The other commands need no broker, and read the bucket with credentials
+from the environment, which only have to allow reading and listing.";
 
 const LIST_EXAMPLES: &str = "\
 Examples:
@@ -51,7 +56,7 @@ Exit codes:
   2  The arguments are wrong.
   3  Objects are missing or damaged, the snapshot is unreadable, or the backup is too old.";
 
-/// List, describe and verify the backups in a bucket. Needs no broker.
+/// Show the state of the backup, and list, describe and verify its snapshots.
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct Arguments {
@@ -64,6 +69,16 @@ pub(crate) struct Arguments {
 
 #[derive(Debug, Subcommand)]
 enum Command {
+    /// Show the recovery point of a running cluster, its unprotected topics, and the history that it keeps.
+    #[command(after_help = status::EXAMPLES)]
+    Status(Box<ClusterOptions>),
+    #[command(flatten)]
+    Read(Box<ReadCommand>),
+}
+
+/// The commands that read the bucket.
+#[derive(Debug, Subcommand)]
+enum ReadCommand {
     /// List the snapshots of each cluster with their recovery points, newest first.
     #[command(alias = "ls", after_help = LIST_EXAMPLES)]
     List {
@@ -158,12 +173,19 @@ impl Source {
 }
 
 pub(crate) async fn run(arguments: Arguments) -> Result<ExitCode> {
-    let (Command::List { source, .. } | Command::Describe { source, .. } | Command::Verify { source, .. }) =
-        &arguments.command;
+    match &arguments.command {
+        Command::Status(cluster) => Box::pin(status::run(cluster, arguments.output)).await,
+        Command::Read(command) => Box::pin(read(command, arguments.output)).await,
+    }
+}
+
+async fn read(command: &ReadCommand, output: Output) -> Result<ExitCode> {
+    let (ReadCommand::List { source, .. } | ReadCommand::Describe { source, .. } | ReadCommand::Verify { source, .. }) =
+        command;
     let store = source.store.config();
     store.validate().map_err(|error| UsageError(error.to_string()))?;
     let backups = open_backups(&store)?;
-    match Box::pin(execute(&backups, &arguments)).await.with_context(|| store.url.to_string()) {
+    match Box::pin(execute(&backups, command, output)).await.with_context(|| store.url.to_string()) {
         Err(error) if matches!(error.downcast_ref(), Some(BackupError::Unreadable(_))) => {
             output::note(&format!("odradek: {}", next_steps::message(&error)));
             Ok(ExitCode::from(BAD_BACKUP))
@@ -172,15 +194,14 @@ pub(crate) async fn run(arguments: Arguments) -> Result<ExitCode> {
     }
 }
 
-async fn execute(backups: &Backups, arguments: &Arguments) -> Result<ExitCode> {
-    let output = arguments.output;
-    match &arguments.command {
-        Command::List { source, range } => list(backups, source, range, output).await?,
-        Command::Describe { source, moment } => {
+async fn execute(backups: &Backups, command: &ReadCommand, output: Output) -> Result<ExitCode> {
+    match command {
+        ReadCommand::List { source, range } => list(backups, source, range, output).await?,
+        ReadCommand::Describe { source, moment } => {
             let (cluster, snapshot, topics) = backups.describe(&source.choice(moment)).await?;
             output::print_result(output, &Description::new(&cluster, snapshot, topics), Description::text)?;
         }
-        Command::Verify { source, moment, max_age } => {
+        ReadCommand::Verify { source, moment, max_age } => {
             let verification = verify(backups, source.choice(moment), *max_age).await?;
             let printed = output::print_result(output, &verification, Verification::text);
             // A closed output counts as a success, which must not hide the verdict.

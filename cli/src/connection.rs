@@ -170,7 +170,10 @@ pub(crate) fn command_first(mut words: Vec<OsString>) -> Vec<OsString> {
     let mut index = 1;
     while let Some(word) = words.get(index).and_then(|word| word.to_str()) {
         if !OPTIONS.iter().any(|option| word.starts_with(option)) {
-            words[1..=index].rotate_right(1);
+            // Of the commands for backups, only this one connects to a cluster.
+            let length =
+                if word == "backup" && words.get(index + 1).is_some_and(|next| next == "status") { 2 } else { 1 };
+            words[1..index + length].rotate_right(length);
             break;
         }
         index += if OPTIONS.contains(&word) { 2 } else { 1 };

@@ -103,7 +103,7 @@ enum Command {
     Volume(volume::Arguments),
     /// Check a bucket, show the state of tiered storage, and end a bucket conflict.
     TieredStorage(tiered_storage::Arguments),
-    /// List, describe and verify the backups in a bucket. Needs no broker.
+    /// Show the state of the backup, and list, describe and verify its snapshots.
     #[command(alias = "backups")]
     Backup(backup::Arguments),
     /// Write lines from the standard input to a topic.

@@ -12,7 +12,7 @@ use odradek_client::Client;
 use serde_json::json;
 
 use crate::connection::ClusterOptions;
-use crate::health::{backup_text, problems_text};
+use crate::health::problems_text;
 use crate::output::{self, Output, escaped};
 use crate::topic::sizes::topics_table;
 
@@ -64,7 +64,7 @@ enum Command {
     /// Try everything that the brokers need from a bucket and its credentials. Needs no broker.
     #[command(after_help = check::EXAMPLES)]
     Check(Box<check::Arguments>),
-    /// Show the backup with its history, whether the brokers can use the object store, and what each tiered topic has uploaded.
+    /// Show whether the brokers can use the object store, and what each tiered topic has uploaded.
     #[command(after_help = STATUS_EXAMPLES)]
     Status,
     /// End a bucket conflict by adopting the content of the bucket. This can discard records.
@@ -117,15 +117,12 @@ fn text(status: &Status) -> String {
         "Brokers report no object store. On Kubernetes, set spec.bucket of the Cluster.\n".to_owned()
     } else if status.backup.as_ref().is_none_or(|backup| backup.enabled) {
         // A backup needs no tiered topic, so the advice below would mislead.
-        "Found no tiered topic.\n".to_owned()
+        "Found no tiered topic. `odradek backup status` shows the backup.\n".to_owned()
     } else {
         "Found no tiered topic. Switch one on with `odradek topic alter TOPIC --set remote.storage.enable=true`.\n"
             .to_owned()
     };
-    let lacks_store = status.brokers.iter().all(|broker| broker.store == StoreState::NotConfigured);
-    let backup =
-        if lacks_store { String::new() } else { format!("{}\n", backup_text(status.backup.as_ref()).trim_start()) };
-    format!("{backup}{brokers}\n{topics}{}{}", problems_text(&status.problems), output::notes(&status.missing))
+    format!("{brokers}\n{topics}{}{}", problems_text(&status.problems), output::notes(&status.missing))
 }
 
 async fn end_conflict(client: &mut Client, command: &Command, output: Output, yes: bool) -> anyhow::Result<()> {

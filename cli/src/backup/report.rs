@@ -206,7 +206,7 @@ impl Verification {
             let _ = writeln!(
                 text,
                 "--max-age is not met: the recovery point is {cause}. Check the cluster with \
-                 `odradek tiered-storage status`."
+                 `odradek backup status`."
             );
         }
         text

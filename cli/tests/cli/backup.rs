@@ -33,10 +33,16 @@ pub(crate) fn start_with_backup() -> (Dev, Bucket) {
     (dev, Bucket { url, folder })
 }
 
+/// The backup in `odradek backup status`, or null if the broker was too slow to report.
+fn backup_status(dev: &Dev) -> Value {
+    let output = run(&["-b", dev.bootstrap(), "backup", "status", "-o", "json"]);
+    serde_json::from_slice::<Value>(&output.stdout).unwrap_or_default()["backup"].clone()
+}
+
 pub(crate) fn wait_for_backup(dev: &Dev) {
     let written_ms = now_ms();
     wait_until("the recovery point passes the writes", || {
-        status(dev)["backup"]["recoveryPointMs"].as_i64() > Some(written_ms)
+        backup_status(dev)["recoveryPointMs"].as_i64() > Some(written_ms)
     });
 }
 
@@ -77,7 +83,7 @@ fn log_of(dev: &Dev) -> String {
 #[test]
 fn a_backup_is_shown_verified_and_restored_only_once() {
     let (dev, bucket) = start_with_backup();
-    for command in [&["health"][..], &["tiered-storage", "status"]] {
+    for command in [&["health"][..], &["backup", "status"]] {
         wait_until("the unprotected topic is named", || {
             String::from_utf8_lossy(&dev.run_with(command, b"").stdout).contains("Unprotected topics: clicks")
         });
@@ -262,8 +268,8 @@ fn a_deleted_topic_can_be_restored_until_it_is_purged() {
     let (dev, _bucket) = start_with_backup();
     assert_has(&dev.error(&["topic", "purge", "invoices"]), "keeps no deleted topic invoices");
     assert_eq!(dev.ok(&["topic", "delete", "clicks", "--yes"]), "deleted topic clicks\n");
-    wait_until("the history is measured", || status(&dev)["backup"]["history"]["bytes"].as_i64() > Some(0));
-    let history = status(&dev)["backup"]["history"].take();
+    wait_until("the history is measured", || backup_status(&dev)["history"]["bytes"].as_i64() > Some(0));
+    let history = backup_status(&dev)["history"].take();
     assert!(history["lengthMs"] == 86_400_000 && history["oldestPointMs"].is_i64(), "{history}");
     let kept = dev.ok(&["topic", "delete", "invoices", "--yes"]);
     assert_has(&kept, "`odradek topic restore invoices`");

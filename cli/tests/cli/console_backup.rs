@@ -43,7 +43,7 @@ fn two_deleted_topics_with_one_name_are_restored_and_purged_by_their_ids() {
     for id in [&older, &newer] {
         assert_has(&console.get("/backup", NOTHING).body, &url("restore", id).replace('&', "&amp;"));
     }
-    let status = dev.ok(&["tiered-storage", "status"]);
+    let status = dev.ok(&["backup", "status"]) + &dev.ok(&["tiered-storage", "status"]);
     assert!(status.starts_with("Backup: the recovery point") && !status.contains("Switch one on"), "{status}");
 
     assert_has(

@@ -277,6 +277,7 @@ fn every_command_has_examples_and_completions() {
         &["tiered-storage", "adopt"],
         &["tiered-storage", "resume"],
         &["backup"],
+        &["backup", "status"],
         &["backup", "list"],
         &["backup", "describe"],
         &["backup", "verify"],

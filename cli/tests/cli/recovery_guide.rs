@@ -103,8 +103,7 @@ fn a_deleted_topic_is_restored_and_purged() -> Result<()> {
 #[test]
 fn the_records_of_an_emptied_topic_are_recovered() -> Result<()> {
     let mut terminal = back_up()?;
-    let time =
-        format!("@{}", run_for_json(&mut terminal, "odradek tiered-storage status")?["backup"]["recoveryPointMs"]);
+    let time = format!("@{}", run_for_json(&mut terminal, "odradek backup status")?["backup"]["recoveryPointMs"]);
     terminal.run("odradek topic trim orders --before end --yes")?;
     for mut step in section::<4>(UNDO)? {
         step.commands = step.commands.replace("TIME", &time);

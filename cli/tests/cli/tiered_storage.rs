@@ -53,9 +53,8 @@ fn the_default_store_moves_with_the_data_directory_and_its_sizes_are_shown() {
     let [first, moved] = ["first", "moved"].map(|name| folder.path().join(name).display().to_string());
     let dev = start(&["--data-dir", &first]);
     assert_eq!(dev.ready["tieredStorage"], format!("file://{first}/bucket"));
-    for text in ["Found no tiered topic", "Backup: off, so only tiered topics are in the bucket"] {
-        assert_has(&dev.ok(&["tiered-storage", "status"]), text);
-    }
+    assert_has(&dev.ok(&["tiered-storage", "status"]), "Found no tiered topic");
+    assert_has(&dev.ok(&["backup", "status"]), "Backup: off, so only tiered topics are in the bucket");
     create_topic(&dev);
     dev.ok_with(&["produce", "orders"], b"a\nb\n");
     wait_until_only_remote(&dev);
@@ -139,6 +138,7 @@ fn a_setting_removes_the_store_even_with_files() {
     let dev = Dev::start(&["--file", &file, "--set=remote.log.storage.system.enable=false"]);
     assert_eq!(dev.ready["tieredStorage"], Value::Null);
     assert_has(&dev.ok(&["tiered-storage", "status"]), "no object store");
+    assert_has(&dev.ok(&["backup", "status"]), "Backup: off, since the brokers report no object store");
     assert_has(&dev.error(&["topic", "list", "--deleted"]), "no broker has reported");
     assert_has(&dev.error(&["topic", "create", "orders", TIERED]).to_lowercase(), "tiered storage");
 }
@@ -155,7 +155,7 @@ fn a_failing_store_is_shown_with_the_records_that_wait_for_it() {
         status["brokers"][0]["store"] == "failing" && status["topics"][0]["tiered"]["pendingBytes"].as_i64() > Some(0)
     });
     let summary = "The object store fails for broker 0";
-    for command in [&["health"][..], &["tiered-storage", "status"]] {
+    for command in [&["health"][..], &["tiered-storage", "status"], &["backup", "status"]] {
         let output = dev.run_with(command, b"");
         assert_has(&String::from_utf8_lossy(&output.stdout), summary);
         assert_eq!(output.status.code(), Some(1));

@@ -14,7 +14,7 @@ use crate::settings::{broker_settings, value_of};
 
 const FINAL: &str = "The deletion cannot be undone.";
 const UNKNOWN: &str = "It is unknown whether a bucket keeps a copy of the records, so rely neither on a restore nor on their \
-                       erasure; `odradek tiered-storage status` shows the backup.";
+                       erasure; `odradek backup status` shows the backup.";
 const UNPROTECTED: &str = "The backup does not protect this topic at present, so do not expect to get its records back. The \
                            bucket may still keep the records that were uploaded earlier.";
 

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Reads the state of tiered storage, and ends a bucket conflict.
+//! Reads the state of tiered storage and of the backup, and ends a bucket conflict.
 
 use odradek_client::Client;
 use odradek_model::{ADOPT_STALL_ID, RESUME_STALL_ID};
@@ -21,8 +21,23 @@ pub struct Status {
     pub topics: Vec<TopicSummary>,
     /// What this result lacks, and why.
     pub missing: Vec<String>,
+    /// The state of the backup, if the active controller has reported it. [`backup_status`] serialises it.
+    #[serde(skip)]
+    pub backup: Option<Backup>,
+}
+
+/// The state of a cluster's backup.
+#[derive(Clone, Debug, Serialize)]
+pub struct BackupStatus {
+    /// Whether the cluster has an object store. Without one it has no backup.
+    #[serde(rename = "hasStore")]
+    pub has_store: bool,
     /// The state of the backup, if the active controller has reported it.
     pub backup: Option<Backup>,
+    /// The problems of the object store, which can hold the backup back; the worst first.
+    pub problems: Vec<Problem>,
+    /// What this result lacks, and why.
+    pub missing: Vec<String>,
 }
 
 /// A broker's access to the object store.
@@ -79,6 +94,21 @@ pub async fn status(client: &mut Client) -> Result<Status, Error> {
         topics: list.topics.into_iter().filter(|topic| topic.tiered.is_some()).collect(),
         missing: list.missing,
         backup: health.backup,
+    })
+}
+
+/// Reads the state of the backup. Needs Describe on the cluster.
+///
+/// # Errors
+/// Fails if no broker reports its state.
+pub async fn backup_status(client: &mut Client) -> Result<BackupStatus, Error> {
+    let health = Survey::new(client).health().await?;
+    reported_conflict(&health)?;
+    Ok(BackupStatus {
+        has_store: health.brokers.iter().any(|broker| broker.tiered_storage.is_some()),
+        backup: health.backup,
+        problems: health.problems.into_iter().filter(|problem| problem.kind.is_of_tiered_storage()).collect(),
+        missing: health.missing,
     })
 }
 

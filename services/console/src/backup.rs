@@ -44,7 +44,7 @@ async fn page(State(console): State<Console>, caller: Caller) -> Result<Page, Pr
         && Survey::new(&mut client).cluster_rights().await?.allows(Right::AlterConfigs);
     Ok(Page::new(Section::Backup, "Backup").body(html! {
         (live("backup", REFRESH_SECONDS, content(&found, may_change)))
-        @if found.backup.is_some() { (command(console.options(), Command::new("tiered-storage status"))) }
+        @if found.backup.is_some() { (command(console.options(), Command::new("backup status"))) }
     }))
 }
 

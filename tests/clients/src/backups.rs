@@ -48,7 +48,7 @@ pub fn wait_until_backed_up(brokers: &BrokerProcesses, timeout: Duration) -> Res
     let now_ms = UNIX_EPOCH.elapsed()?.as_millis() as i64;
     eventually(timeout, || {
         std::thread::sleep(COMMAND_POLL_INTERVAL);
-        let status = run_odradek(&["tiered-storage", "status", "-b", &brokers.bootstrap()])?;
+        let status = run_odradek(&["backup", "status", "-b", &brokers.bootstrap()])?;
         let backup = &status.json["backup"];
         ensure!(backup["recoveryPointMs"].as_i64() > Some(now_ms), "the backup is behind: {backup} {}", status.stderr);
         Ok(())

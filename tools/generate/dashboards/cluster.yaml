@@ -341,7 +341,7 @@ rows:
     - legend: threshold of the alert
       expr: 3 * max(odradek_backup_interval_seconds{$scope})
   - title: Unprotected topics
-    description: Topics whose records are not backed up. `odradek tiered-storage status` names them.
+    description: Topics whose records are not backed up. `odradek backup status` names them.
     queries:
     - legend: topics
       expr: max(odradek_backup_unprotected_topics{$scope})

@@ -119,7 +119,7 @@ impl Terminal {
     /// Waits until the recovery point has passed `wanted`, and returns it. The Cluster's status would show that up to 30 s later.
     async fn wait_for_backup(&self, wanted: Timestamp) -> Result<Timestamp> {
         until(&format!("the recovery point passes {wanted}"), READY_TIMEOUT, async || {
-            let status: Value = serde_json::from_str(&self.run("odradek tiered-storage status --output json").await?)?;
+            let status: Value = serde_json::from_str(&self.run("odradek backup status --output json").await?)?;
             let point_ms = status["backup"]["recoveryPointMs"].as_i64().with_context(|| status.to_string())?;
             ensure!(point_ms > wanted.as_millisecond(), "the backup is behind: {}", status["backup"]);
             Ok(Timestamp::from_millisecond(point_ms)?)

@@ -48,7 +48,7 @@ pub(super) fn condition(view: Option<&ClusterView>, report: Option<&BackupReport
     if report.recovery_point_age_ms > max_age_ms {
         let cause = if report.lagging.is_empty() { String::new() } else { format!(": {}", quote(&report.lagging)) };
         let message = format!(
-            "the backup is more than {} s behind{cause}; see the condition BucketReady and `odradek tiered-storage \
+            "the backup is more than {} s behind{cause}; see the condition BucketReady and `odradek backup \
              status`",
             max_age_ms / 1000
         );
