@@ -29,7 +29,7 @@ pub(crate) struct Arguments {
 
 #[derive(Debug, Subcommand)]
 enum Command {
-    /// List each client with its account, library and version, and with the figures that it reports. Needs brokers of
+    /// List each client with its account, library and version, and with the metrics that it reports. Needs brokers of
     /// Odradek.
     #[command(after_help = EXAMPLES)]
     List {

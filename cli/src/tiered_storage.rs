@@ -5,7 +5,7 @@ mod requirements;
 
 use std::process::ExitCode;
 
-use clap::{Args, Subcommand};
+use clap::{Args, Subcommand, ValueEnum};
 use odradek_admin::overview::BucketConflict;
 use odradek_admin::tiered_storage::{self, Status, StoreState};
 use odradek_client::Client;
@@ -28,23 +28,18 @@ Example:
 
 The exit code is 1 if tiered storage has a problem.";
 
-const ADOPT_EXAMPLES: &str = "\
-Example:
-  odradek tiered-storage adopt
+const CONFLICT_EXAMPLES: &str = "\
+Examples:
+  The volumes were restored, so the bucket is newer than the cluster:
+    odradek tiered-storage resolve-conflict --keep bucket
 
-In a bucket conflict, the bucket may be newer than the metadata, as after a restore of the volumes.
-Stop the producers, and any other cluster with the same id, before you adopt the bucket. Its records
-replace those that this cluster has written at the same offsets, and the replaced records are lost.";
+  A copy of this cluster has used the same bucket, as in a drill:
+    odradek tiered-storage resolve-conflict --keep cluster
 
-const RESUME_EXAMPLES: &str = "\
-Example:
-  odradek tiered-storage resume
+First stop any other cluster with the same id, and for --keep bucket also the producers.";
 
-A copy of a cluster that uses the same bucket, as in a drill, causes a conflict in the original.
-Stop the copy, and then run this command for the original.";
-
-const RESUME_QUESTION: &str = "First stop any other cluster with the same id. This cluster keeps its own records, and \
-    ignores newer ones in the bucket. If it was restored from older volumes, those records are lost. Resume?";
+const KEEP_CLUSTER_QUESTION: &str = "First stop any other cluster with the same id. This cluster keeps its own records, and \
+    ignores newer ones in the bucket. If it was restored from older volumes, those records are lost. Keep this cluster's records?";
 
 /// Check a bucket, show the state of tiered storage, and end a bucket conflict.
 #[derive(Debug, Args)]
@@ -67,20 +62,25 @@ enum Command {
     /// Show whether the brokers can use the object store, and what each tiered topic has uploaded.
     #[command(after_help = STATUS_EXAMPLES)]
     Status,
-    /// End a bucket conflict by adopting the content of the bucket. This can discard records.
-    #[command(after_help = ADOPT_EXAMPLES)]
-    Adopt {
+    /// Choose whether the bucket's or the cluster's records count in a bucket conflict. This can discard records.
+    #[command(after_help = CONFLICT_EXAMPLES)]
+    ResolveConflict {
+        /// Whose records to keep where the two differ.
+        #[arg(long, value_enum)]
+        keep: Side,
         /// Do not ask for a confirmation.
         #[arg(short, long)]
         yes: bool,
     },
-    /// End a bucket conflict that a copy has caused, and keep this cluster's own records.
-    #[command(after_help = RESUME_EXAMPLES)]
-    Resume {
-        /// Do not ask for a confirmation.
-        #[arg(short, long)]
-        yes: bool,
-    },
+}
+
+/// A side of a bucket conflict.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+enum Side {
+    /// The bucket's records replace those that this cluster has written at the same offsets.
+    Bucket,
+    /// The cluster keeps its own records, and ignores newer ones in the bucket.
+    Cluster,
 }
 
 pub(crate) async fn run(arguments: Arguments) -> anyhow::Result<ExitCode> {
@@ -92,9 +92,9 @@ pub(crate) async fn run(arguments: Arguments) -> anyhow::Result<ExitCode> {
             output::print_result(arguments.output, &status, text)?;
             Ok(if status.problems.is_empty() { ExitCode::SUCCESS } else { ExitCode::FAILURE })
         }
-        Command::Adopt { yes } | Command::Resume { yes } => {
+        Command::ResolveConflict { keep, yes } => {
             let mut client = arguments.cluster.connect().await?;
-            end_conflict(&mut client, &arguments.command, arguments.output, *yes).await.map(|()| ExitCode::SUCCESS)
+            end_conflict(&mut client, *keep, arguments.output, *yes).await.map(|()| ExitCode::SUCCESS)
         }
     }
 }
@@ -125,19 +125,23 @@ fn text(status: &Status) -> String {
     format!("{brokers}\n{topics}{}{}", problems_text(&status.problems), output::notes(&status.missing))
 }
 
-async fn end_conflict(client: &mut Client, command: &Command, output: Output, yes: bool) -> anyhow::Result<()> {
+async fn end_conflict(client: &mut Client, keep: Side, output: Output, yes: bool) -> anyhow::Result<()> {
     let conflict = tiered_storage::find_conflict(client).await?;
     let mut outcome = "there is no bucket conflict; nothing was changed\n";
     if let Some(conflict) = &conflict {
         let cause = format!("The cluster has a bucket conflict: {}", escaped(&conflict.reason));
-        if matches!(command, Command::Resume { .. }) {
-            output::confirm_plan(&cause, RESUME_QUESTION, yes)?;
+        if keep == Side::Cluster {
+            output::confirm_plan(&cause, KEEP_CLUSTER_QUESTION, yes)?;
             tiered_storage::resume(client, conflict).await?;
             outcome = "approved; uploads and deletions will resume\n";
         } else {
-            output::confirm_plan(&cause, &format!("{} Adopt the bucket?", BucketConflict::ADOPTION_WARNING), yes)?;
+            output::confirm_plan(
+                &cause,
+                &format!("{} Keep the bucket's records?", BucketConflict::ADOPTION_WARNING),
+                yes,
+            )?;
             tiered_storage::adopt(client, conflict).await?;
-            outcome = "approved the adoption; start producers once `odradek tiered-storage status` shows no conflict\n";
+            outcome = "approved; start producers once `odradek tiered-storage status` shows no conflict\n";
         }
     }
     output::print_result(output, &json!({"approved": conflict.is_some(), "conflict": conflict}), |_| outcome.to_owned())

@@ -123,7 +123,19 @@ fn job_table(partitions: &[GroupPartition]) -> String {
         ]
     });
     output::table(
-        ["TOPIC", "PARTITION", "START", "END", "LAG", "WAITING", "LOCKED", "DELAYED", "DEAD", "REMOVED", "OLDEST"],
+        [
+            "TOPIC",
+            "PARTITION",
+            "START",
+            "END",
+            "LAG",
+            "WAITING",
+            "LOCKED",
+            "DELAYED",
+            "DEAD",
+            "DELETED-UNFINISHED",
+            "OLDEST",
+        ],
         rows,
     )
 }

@@ -73,7 +73,10 @@ fn the_default_store_moves_with_the_data_directory_and_its_sizes_are_shown() {
     assert_has(&dev.ok(&["topic", "describe", "orders"]), offsets);
     assert_has(&Console::of(&dev).get("/topics", NOTHING).body, " B remote");
     assert_has(&Console::of(&dev).get("/topics/orders/partitions", NOTHING).body, "Not uploaded");
-    assert_eq!(dev.json(&["tiered-storage", "adopt"]), json!({"approved": false, "conflict": null}));
+    assert_eq!(
+        dev.json(&["tiered-storage", "resolve-conflict", "--keep=bucket"]),
+        json!({"approved": false, "conflict": null})
+    );
     for switch_off in ["--set=remote.storage.enable=false", "--unset=remote.storage.enable"] {
         let question =
             dev.refusal(&["topic", "alter", "orders", switch_off, "--set=remote.log.delete.on.disable=true"]);
@@ -194,9 +197,9 @@ fn an_older_copy_of_the_data_has_a_conflict_until_it_adopts_the_bucket() {
 
     let dev = start(&["--data-dir", &copy, &store]);
     wait_until("the copy has a conflict", || status(&dev)["conflict"].is_object());
-    assert_has(&Console::of(&dev).get("/", NOTHING).body, "odradek tiered-storage adopt");
-    assert_has(&dev.refusal(&["tiered-storage", "adopt"]), "records are lost");
-    assert_eq!(dev.json(&["tiered-storage", "adopt", "--yes"])["approved"], true);
+    assert_has(&Console::of(&dev).get("/", NOTHING).body, "odradek tiered-storage resolve-conflict --keep bucket");
+    assert_has(&dev.refusal(&["tiered-storage", "resolve-conflict", "--keep=bucket"]), "records are lost");
+    assert_eq!(dev.json(&["tiered-storage", "resolve-conflict", "--keep=bucket", "--yes"])["approved"], true);
     wait_until("the conflict ends", || status(&dev).get("conflict") == Some(&Value::Null));
     assert_eq!(dev.ok(&["consume", "orders", "--exit-at-end"]), "a\nb\n");
     dev.ok_with(&["produce", "orders"], b"drill\n");
@@ -206,7 +209,7 @@ fn an_older_copy_of_the_data_has_a_conflict_until_it_adopts_the_bucket() {
     let dev = start(&["--data-dir", &original, &store]);
     wait_until("the original has a conflict", || status(&dev)["conflict"].is_object());
     dev.ok_with(&["produce", "orders"], b"c\n");
-    assert_eq!(dev.json(&["tiered-storage", "resume", "--yes"])["approved"], true);
+    assert_eq!(dev.json(&["tiered-storage", "resolve-conflict", "--keep=cluster", "--yes"])["approved"], true);
     wait_until_only_remote(&dev);
     assert_eq!(dev.ok(&["consume", "orders", "--exit-at-end"]), "a\nb\nc\n");
 }

@@ -135,7 +135,7 @@ impl Survey<'_> {
             if !list.is_supported {
                 self.note("Clients are missing: Apache Kafka does not list them.".into());
             } else if !list.has_subscription {
-                self.note("Clients report no figures until you set client.metrics.enable=true, or spec.clientMetrics in a Cluster.".into());
+                self.note("Latencies, errors and lag are missing: clients send their metrics only after you set client.metrics.enable=true, or spec.clientMetrics in a Cluster.".into());
             }
             if list.is_restricted {
                 self.note(

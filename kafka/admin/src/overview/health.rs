@@ -539,7 +539,7 @@ fn tiering_problems(brokers: &[Broker]) -> Vec<Problem> {
     if let Some(BucketConflict { id, reason }) = conflict {
         let step = format!(
             "Nothing is uploaded to the bucket or deleted from it, so new records accumulate on the volumes. To let this \
-             cluster continue with the bucket's content, run `odradek tiered-storage adopt`. {}",
+             cluster continue with the bucket's content, run `odradek tiered-storage resolve-conflict --keep bucket`. {}",
             BucketConflict::ADOPTION_WARNING
         );
         let details = vec![format!("conflict {id}: {reason}")];
