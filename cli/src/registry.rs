@@ -1,15 +1,13 @@
 // SPDX-License-Identifier: Apache-2.0
 //! `odradek registry`: serves the schema registry of `odradek-registry-server` for a cluster. This file defines the
 //! options.
-mod import;
-
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result};
-use clap::{Args, Subcommand};
+use clap::Args;
 use odradek_model::TopicName;
 use odradek_registry_server::{AuditOutput, DEFAULT_GROUP, DEFAULT_TOPIC, Options, Peers};
 
@@ -30,10 +28,8 @@ Examples:
 
 /// Serve a schema registry with Confluent's API.
 #[derive(Debug, Args)]
-#[command(after_help = EXAMPLES, args_conflicts_with_subcommands = true)]
+#[command(after_help = EXAMPLES)]
 pub(crate) struct Arguments {
-    #[command(subcommand)]
-    subcommand: Option<RegistryCommand>,
     #[command(flatten)]
     connection: ClusterOptions,
     /// Address and port for clients; port 0 selects a free one. A non-loopback address needs a login
@@ -61,16 +57,8 @@ pub(crate) struct Arguments {
     peer_tls: PeerOptions,
 }
 
-#[derive(Debug, Subcommand)]
-enum RegistryCommand {
-    Import(import::Arguments),
-}
-
 pub(crate) async fn run(arguments: Arguments) -> Result<ExitCode> {
-    let Arguments { subcommand, connection, listen, service, topic, group, .. } = arguments;
-    if let Some(RegistryCommand::Import(arguments)) = subcommand {
-        return Box::pin(import::run(arguments)).await;
-    }
+    let Arguments { connection, listen, service, topic, group, .. } = arguments;
     let stop = service::start_process()?;
     let cluster = connection.watch_config()?;
     let login = match &arguments.login_config {

@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 //! `odradek schema`: lists, describes, registers, checks and deletes the schemas of any registry with Confluent's API.
 mod file;
+mod import;
 mod reasons;
 
 use std::fmt::Write as _;
@@ -77,6 +78,7 @@ enum Command {
         #[arg(short, long)]
         yes: bool,
     },
+    Import(import::Arguments),
 }
 
 pub(crate) async fn run(arguments: Arguments) -> Result<ExitCode> {
@@ -104,6 +106,7 @@ pub(crate) async fn run(arguments: Arguments) -> Result<ExitCode> {
             })?;
         }
         Command::Check(schema) => return check(&registry, &schema, output).await,
+        Command::Import(arguments) => return Box::pin(import::run(&registry, &arguments, output)).await,
         Command::Delete { subject, version, permanent, yes } => {
             let what = version.map_or_else(|| "all versions".to_owned(), |number| format!("version {number}"));
             let how = if permanent { " permanently" } else { "" };

@@ -145,7 +145,7 @@ fn the_examples_for_clients_run() -> Result<()> {
         }
         for example in examples(&[name]).into_iter().filter(|example| !needs_backup(example)) {
             let outcome = match name {
-                "registry" if example.contains(" import ") => {
+                "schema" if example.contains(" import ") => {
                     terminal.run(&example.replace("http://registry.example.com:8081", dev.registry_url())).map(drop)
                 }
                 "console" | "registry" | "rest-proxy" => terminal.serve(&example),

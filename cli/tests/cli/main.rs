@@ -287,7 +287,7 @@ fn every_command_has_examples_and_completions() {
         &["copy"],
         &["schema"],
         &["schema", "check"],
-        &["registry", "import"],
+        &["schema", "import"],
         &["status"],
         &["restart"],
         &["rebalance"],

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! `odradek schema`, `odradek registry import`, and records with schemas in the commands and the console.
+//! `odradek schema`, and records with schemas in the commands and the console.
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::net::TcpListener;
 use std::process::{Command, Stdio};
@@ -391,7 +391,7 @@ fn an_import_keeps_everything_can_be_repeated_and_replaces_nothing() {
     }
     put(&source, "/mode/:.test:a", json!({"mode": "READONLY"}));
 
-    let command = ["registry", "import", "--from", source.registry_url()];
+    let command = ["schema", "import", "--from", source.registry_url()];
     let import = |expected: &str| {
         let output = target.run_with(&command, b"");
         assert_eq!(
@@ -438,7 +438,7 @@ fn a_partly_refused_import_gives_no_id_another_meaning() {
     target.register("z", "avro", r#"{"type":"enum","name":"Z","symbols":["NO","YES"]}"#);
     source.register("a -r Z=z", "avro", r#"{"type":"record","name":"A","fields":[{"name":"z","type":"Z"}]}"#);
     source.register("b -r A=a", "avro", r#"{"type":"array","items":"A"}"#);
-    let import = || target.run_with(&["registry", "import", "--from", source.registry_url()], b"");
+    let import = || target.run_with(&["schema", "import", "--from", source.registry_url()], b"");
     let meaning =
         |dev: &Dev, id: i32| dev.call_registry(&format!("GET /schemas/ids/{id}?format=resolved"), &Value::Null);
 
@@ -462,7 +462,7 @@ fn an_import_copies_aliases_and_the_versions_that_they_hide() {
     source.set_alias("old-value", ":.east:shop");
     source.set_alias("new-value", "shop");
     for expected in ["2 versions imported", "2 already present"] {
-        let output = target.run_with(&["registry", "import", "--from", source.registry_url()], b"");
+        let output = target.run_with(&["schema", "import", "--from", source.registry_url()], b"");
         assert!(output.status.success(), "{output:?}");
         assert_has(&String::from_utf8_lossy(&output.stdout), expected);
     }

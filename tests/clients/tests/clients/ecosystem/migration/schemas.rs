@@ -51,7 +51,7 @@ fn schemas_move_in_both_documented_ways() -> Result<()> {
     let copied = start_registry("odradek.properties")?;
     follow("READWRITE", &copied.api.url())?;
     let empty = DevBuilder::default().start()?;
-    follow("registry import", &empty.registry().url())?;
+    follow("schema import", &empty.registry().url())?;
 
     for new in [&copied.api, &empty.registry()] {
         for path in ["/schemas", "/schemas?deleted=true"] {
