@@ -22,6 +22,7 @@ const GROUPS: [(&str, &[&str]); 6] = [
             "transaction",
             "user",
             "acl",
+            "quota",
             "audit",
             "volume",
             "tiered-storage",

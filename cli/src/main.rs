@@ -36,6 +36,7 @@ mod plugin;
 mod produce;
 mod progress;
 mod queue;
+mod quota;
 mod registry;
 mod request;
 mod rest_proxy;
@@ -91,10 +92,13 @@ enum Command {
     Client(client::Arguments),
     /// List, describe and abort transactions.
     Transaction(transaction::Arguments),
-    /// List, create and delete users with a password (SCRAM), and list quotas.
+    /// List, create and delete users with a password (SCRAM).
     User(user::Arguments),
     /// List, create and delete access control lists (ACLs), and show what they allow.
     Acl(acl::Arguments),
+    /// List, set and remove the quotas of users, client ids and IP addresses.
+    #[command(alias = "quotas")]
+    Quota(quota::Arguments),
     #[command(flatten)]
     Login(login::Command),
     /// Show who has changed, read or written what.
@@ -159,6 +163,7 @@ fn run(arguments: Arguments) -> anyhow::Result<ExitCode> {
         Command::Transaction(arguments) => runtime()?.block_on(transaction::run(arguments)),
         Command::User(arguments) => runtime()?.block_on(user::run(arguments)),
         Command::Acl(arguments) => runtime()?.block_on(acl::run(arguments)),
+        Command::Quota(arguments) => runtime()?.block_on(quota::run(arguments)),
         Command::Login(command) => runtime()?.block_on(login::run(command)),
         Command::Audit(arguments) => runtime()?.block_on(audit::run(arguments)),
         Command::Volume(arguments) => volume::run(arguments),

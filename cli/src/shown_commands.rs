@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 
 use clap::CommandFactory as _;
+use odradek_admin::quota::{QuotaChange, QuotaEntity};
 use odradek_admin::reassignment::{self, Move};
 use odradek_admin::reset::{ResetRequest, Selection, Target};
 use odradek_admin::topic::{self, NewTopic, TopicChange};
@@ -62,6 +63,10 @@ fn commands_for_groups_and_users_are_understood() {
         let offsets = Target::Offsets(texts.iter().map(|text| text.parse().unwrap()).collect());
         check(reset(&[], offsets), &[group, ("offsets", &texts.iter().map(String::as_str).collect::<Vec<_>>())]);
         check(group::delete_command(name), &[("groups", &[name])]);
+        let entity = [("user", Some(name.to_owned())), ("client-id", None)];
+        let entity = entity.map(|(kind, name)| QuotaEntity { kind: kind.to_owned(), name }).into();
+        let quota = QuotaChange { entity, unset: vec!["request_percentage".to_owned()], ..QuotaChange::default() };
+        check(quota.command(), &[("user", &[name]), ("default_client_id", &["true"])]);
         check(user::create_command(name), &[("user", &[name])]);
         check(user::password_command(name), &[("user", &[name])]);
         check(user::delete_command(name), &[("users", &[name])]);

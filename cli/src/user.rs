@@ -1,18 +1,17 @@
 // SPDX-License-Identifier: Apache-2.0
-//! `odradek user`: lists, creates and deletes users with a password, and lists quotas.
+//! `odradek user`: lists, creates and deletes users with a password.
 use std::io::{self, BufRead as _, IsTerminal as _, Read as _, Write as _};
 use std::process::ExitCode;
 
 use anyhow::{Context as _, bail};
 use clap::{Args, Subcommand};
-use odradek_admin::quota::{self, Quota};
 use odradek_admin::user::{self, NewPassword};
 use odradek_client::Client;
 use rustix::termios::{LocalModes, OptionalActions, tcgetattr, tcsetattr};
 use serde_json::json;
 
 use crate::connection::ClusterOptions;
-use crate::output::{self, Output, UsageError, joined, or_dash};
+use crate::output::{self, Output, UsageError, joined};
 
 /// Maximum size of a password. A longer input is probably the wrong file.
 const MAX_PASSWORD_BYTES: u64 = 4096;
@@ -34,7 +33,7 @@ Examples:
   Read it from the standard input; a line end at its end does not count:
     odradek user create billing < password.txt";
 
-/// List, create and delete users with a password (SCRAM), and list quotas.
+/// List, create and delete users with a password (SCRAM).
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct Arguments {
@@ -74,9 +73,6 @@ enum Command {
         #[arg(short, long)]
         yes: bool,
     },
-    /// List the quotas of users, client ids and addresses.
-    #[command(after_help = "Example:\n  odradek user quotas")]
-    Quotas,
 }
 
 pub(crate) async fn run(arguments: Arguments) -> anyhow::Result<ExitCode> {
@@ -102,7 +98,6 @@ pub(crate) async fn run(arguments: Arguments) -> anyhow::Result<ExitCode> {
             })?;
         }
         Command::Delete { users, yes } => delete(&mut client, output, &users, yes).await?,
-        Command::Quotas => output::print_result(output, &quota::list(&mut client).await?, |all| quota_table(all))?,
     }
     Ok(ExitCode::SUCCESS)
 }
@@ -159,37 +154,4 @@ async fn delete(client: &mut Client, output: Output, users: &[String], yes: bool
         output::print_json(&json!({"deleted": users}))?;
     }
     Ok(())
-}
-
-fn quota_table(quotas: &[Quota]) -> String {
-    let rows = quotas.iter().flat_map(|quota| {
-        let name = |kind: &str| {
-            let part = quota.entity.iter().find(|part| part.kind == kind);
-            or_dash(part.map(|part| part.name.as_deref().unwrap_or("(default)")))
-        };
-        let limits = quota.limits.iter();
-        limits.map(move |(key, limit)| [name("user"), name("client-id"), name("ip"), key.clone(), limit.to_string()])
-    });
-    output::table(["USER", "CLIENT ID", "IP", "QUOTA", "LIMIT"], rows)
-}
-
-#[cfg(test)]
-mod tests {
-    use odradek_admin::quota::QuotaEntity;
-
-    use super::*;
-
-    #[test]
-    fn each_limit_of_a_quota_has_a_row() {
-        let part =
-            |kind: &str, name: Option<&str>| QuotaEntity { kind: kind.to_owned(), name: name.map(str::to_owned) };
-        let limits = [("consumer_byte_rate".to_owned(), 1e6), ("request_percentage".to_owned(), 12.5)].into();
-        let quota = Quota { entity: vec![part("user", Some("billing")), part("client-id", None)], limits };
-        let expected = "\
-USER     CLIENT ID  IP  QUOTA               LIMIT
-billing  (default)  -   consumer_byte_rate  1000000
-billing  (default)  -   request_percentage  12.5
-";
-        assert_eq!(quota_table(&[quota]), expected);
-    }
 }

@@ -74,7 +74,7 @@ fn a_user_can_log_in_only_with_its_current_password() {
     assert_eq!(admin.ok("user delete alice --yes", ""), "deleted user alice\n");
     assert!(!logs_in("second"));
     assert_eq!(admin.json("user list").as_array().unwrap().len(), 1);
-    assert_eq!(admin.json("user quotas"), json!([]));
+    assert_eq!(admin.json("quota list"), json!([]));
 }
 
 #[test]

@@ -10,7 +10,7 @@ use crate::terminal::{PROGRAMS, Terminal};
 use crate::{ONE_OFFSETS_PARTITION, assert_has};
 
 /// In an order in which no example deletes what a later one needs.
-const CLIENT_COMMANDS: [&str; 21] = [
+const CLIENT_COMMANDS: &[&str] = &[
     "health",
     "top",
     "broker",
@@ -26,6 +26,7 @@ const CLIENT_COMMANDS: [&str; 21] = [
     "tiered-storage",
     "user",
     "acl",
+    "quota",
     "audit",
     "console",
     "schema",
@@ -102,7 +103,7 @@ fn help_is_grouped_and_only_commands_are_wider_than_100_columns() {
 #[test]
 fn each_example_belongs_to_a_test() {
     let commands =
-        CLIENT_COMMANDS.into_iter().chain(KUBERNETES_COMMANDS).chain(["dev", "connector", "volume", "backup"]);
+        CLIENT_COMMANDS.iter().copied().chain(KUBERNETES_COMMANDS).chain(["dev", "connector", "volume", "backup"]);
     let commands = commands.chain(crate::device_login::COMMANDS);
     let tested: Vec<_> = commands.flat_map(|name| examples(&[name])).collect();
     let others: Vec<_> = examples(&[]).into_iter().filter(|example| !tested.contains(example)).collect();
@@ -134,7 +135,7 @@ fn the_examples_for_clients_run() -> Result<()> {
     ).expect("the cluster is prepared");
     let producer = TransactionalProducer::start(dev.bootstrap(), "billing-1")?;
     let mut errors = Vec::new();
-    for name in CLIENT_COMMANDS {
+    for &name in CLIENT_COMMANDS {
         if name == "transaction" {
             producer.begin()?;
             producer.write("orders", 3, "open")?;

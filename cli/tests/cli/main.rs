@@ -33,6 +33,7 @@ mod plugins;
 mod process;
 mod queue_commands;
 mod queues;
+mod quotas;
 mod records;
 mod recovery_guide;
 mod redrive;
@@ -178,6 +179,9 @@ fn wrong_arguments_have_exit_code_2() {
         &["acl", "create", "--principal", "User:a", "--operation", "any", "--topic", "t"],
         &["acl", "access"],
         &["acl", "why", "--operation", "read"],
+        &["quota", "alter", "--set", "producer_byte_rate=1"],
+        &["quota", "alter", "--user", "a"],
+        &["quota", "alter", "--user", "User:a", "--set", "producer_byte_rate=1"],
         &["login"],
         &["transaction", "abort"],
         &["transaction", "abort", "--partition", "t-0"],
@@ -260,7 +264,6 @@ fn every_command_has_examples_and_completions() {
         &["user", "create"],
         &["user", "password"],
         &["user", "delete"],
-        &["user", "quotas"],
         &["acl"],
         &["acl", "list"],
         &["acl", "access"],
@@ -294,6 +297,9 @@ fn every_command_has_examples_and_completions() {
         &["pause"],
         &["resume"],
         &["client-files"],
+        &["quota"],
+        &["quota", "list"],
+        &["quota", "alter"],
         &["completion"],
     ] {
         let output = run(&[command, &["--help"]].concat());

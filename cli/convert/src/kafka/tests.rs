@@ -210,7 +210,7 @@ fn principals_without_a_user_get_commands_and_denials_come_first() {
     );
     let ends = [
         "odradek acl create --principal User:CN=a,O=b --operation Read --topic hr- --prefixed --deny",
-        " --alter --entity-type users --entity-name Alice --add-config producer_byte_rate=10000000",
+        "odradek quota alter --user Alice --set producer_byte_rate=10000000",
         "odradek acl create --principal 'User:*' --operation Read --topic news",
         "odradek acl create --principal User:CN=shop --operation Read --topic '$(x)'",
         "odradek user create Alice",
@@ -298,11 +298,12 @@ fn quotas_of_other_entities_get_commands() {
             "lost: quota of user a: request_percentage: is omitted",
         ],
     );
-    let options: Vec<_> = conversion.access_commands.iter().filter_map(|line| line.split(" --alter ").nth(1)).collect();
+    let options: Vec<_> =
+        conversion.access_commands.iter().filter_map(|line| line.strip_prefix("odradek quota alter ")).collect();
     let expected = [
-        "--entity-type users --entity-default --add-config consumer_byte_rate=5",
-        "--entity-type users --entity-name a --entity-type clients --entity-default --add-config producer_byte_rate=6",
-        "--entity-type ips --entity-name 10.0.0.1 --add-config connection_creation_rate=7",
+        "--default-user --set consumer_byte_rate=5",
+        "--user a --default-client-id --set producer_byte_rate=6",
+        "--ip 10.0.0.1 --set connection_creation_rate=7",
     ];
     assert_eq!(options, expected);
     assert!(conversion.resources().is_empty());

@@ -125,7 +125,7 @@ fn report_others(spec: &Field<'_>, brokers: &Brokers<'_>) {
     spec.get("entityOperator").note("not needed, since Odradek's operator manages Topics and Users");
     kafka
         .get("quotas")
-        .lose("a Cluster has no default quotas; set them with kafka-configs.sh (docs/guides/security.md)");
+        .lose("a Cluster has no default quotas; set them with `odradek quota alter` (docs/guides/security.md)");
 }
 
 /// Any authorizer becomes that of ACLs, so that a client has no permission unless a rule gives it.

@@ -181,7 +181,7 @@ impl Migration {
             "topic describe orders -o json $A | jq -c '[.settings, (.partitions | length)]'",
             "topic describe Audit_Log -o json $A | jq -c '[.settings, (.partitions | length)]'",
             &format!("acl list $A | grep -v {} | tr -s ' '", mirror::USER),
-            "user quotas $A",
+            "quota list -o json $A",
         ] {
             let run = |cluster| self.shell.run(&format!("A='{}'; odradek {command}", account(cluster)));
             let (old, new) = (run("kafka")?, run("odradek")?);
