@@ -1,6 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
-//! `odradek broker`: lists and describes the brokers of a cluster, changes their log levels, and resumes retention.
+//! `odradek broker`: lists, describes and unregisters the brokers of a cluster, and changes their settings and log levels.
+mod alter;
 mod log_level;
+mod target;
 
 use std::fmt::Write as _;
 use std::process::ExitCode;
@@ -8,8 +10,9 @@ use std::process::ExitCode;
 use anyhow::Context as _;
 use clap::{Args, Subcommand};
 use odradek_admin::overview::{Broker, BrokerDetails, BrokerState, Survey};
-use odradek_admin::retention;
 use odradek_admin::settings::broker_settings;
+use odradek_admin::{broker, retention};
+use odradek_client::Client;
 use serde_json::json;
 
 use crate::connection::ClusterOptions;
@@ -23,7 +26,7 @@ Examples:
   odradek broker settings 1
   odradek broker log-level 1 debug --duration 10m";
 
-/// List and describe brokers, and change their log levels.
+/// List and describe brokers, and change their settings and log levels.
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct Arguments {
@@ -54,6 +57,23 @@ enum Command {
         /// Id of the broker.
         id: i32,
     },
+    /// Change settings of one broker or of all brokers, without a restart.
+    Alter(alter::Arguments),
+    /// List the requests that a broker accepts, with their versions.
+    #[command(after_help = "Example:\n  odradek broker api-versions 1")]
+    ApiVersions {
+        /// Id of the broker.
+        id: i32,
+    },
+    /// Remove a stopped broker from the cluster permanently. On Kubernetes, the operator does this.
+    #[command(after_help = "Example:\n  odradek broker unregister 2")]
+    Unregister {
+        /// Id of the broker.
+        id: i32,
+        /// Do not ask for a confirmation.
+        #[arg(short, long)]
+        yes: bool,
+    },
     /// Show the log levels of running brokers, or change them without a restart.
     LogLevel(log_level::LogLevelArguments),
     /// Let retention and compaction delete records again, after a restore has paused them.
@@ -82,6 +102,14 @@ pub(crate) async fn run(arguments: Arguments) -> anyhow::Result<ExitCode> {
         Command::Settings { id } => {
             output::print_result(output, &broker_settings(&mut client, id).await?, |all| settings::table(all))?;
         }
+        Command::Alter(arguments) => Box::pin(alter::run(&mut client, output, arguments)).await?,
+        Command::ApiVersions { id } => output::print_result(output, &broker::apis(&mut client, id).await?, |apis| {
+            let row = |api: &broker::Api| {
+                [api.key.to_string(), or_dash(api.name), format!("{}-{}", api.min_version, api.max_version)]
+            };
+            output::table(["KEY", "API", "VERSIONS"], apis.iter().map(row))
+        })?,
+        Command::Unregister { id, yes } => Box::pin(unregister(&mut client, output, id, yes)).await?,
         Command::LogLevel(arguments) => log_level::run(&mut client, arguments, output).await?,
         Command::ResumeRetention { yes } => {
             let was_paused = retention::is_paused(&mut client).await?;
@@ -95,6 +123,24 @@ pub(crate) async fn run(arguments: Arguments) -> anyhow::Result<ExitCode> {
         }
     }
     Ok(ExitCode::SUCCESS)
+}
+
+async fn unregister(client: &mut Client, output: Output, id: i32, yes: bool) -> anyhow::Result<()> {
+    let mut question = format!("Unregister broker {id}?");
+    if !yes && let Some(BrokerDetails { broker, .. }) = Survey::new(client).broker(id).await? {
+        if broker.replicas > 0 {
+            question = format!(
+                "The broker still holds {}, which the cluster then treats as lost. {question}",
+                count(broker.replicas, "replica")
+            );
+        }
+        if broker.state == BrokerState::Up {
+            question = format!("The broker is running; stop it first. {question}");
+        }
+    }
+    output::confirm(&question, yes)?;
+    broker::unregister(client, id).await?;
+    output::print_result(output, &json!({"unregistered": id}), |_| format!("unregistered broker {id}\n"))
 }
 
 fn state(broker: &Broker) -> &'static str {

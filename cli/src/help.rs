@@ -15,6 +15,7 @@ const GROUPS: [(&str, &[&str]); 6] = [
         &[
             "health",
             "top",
+            "cluster",
             "broker",
             "topic",
             "group",

@@ -14,6 +14,7 @@ mod backup;
 mod broker;
 mod client;
 mod client_files;
+mod cluster;
 mod completion;
 mod connection;
 mod connector;
@@ -79,7 +80,10 @@ enum Command {
     Health(health::Arguments),
     /// Show the busiest partitions, topics and brokers.
     Top(top::Arguments),
-    /// List and describe brokers, and change their log levels.
+    /// Show the id, the features and the controller of a cluster, and raise its feature level.
+    Cluster(cluster::Arguments),
+    /// List and describe brokers, and change their settings and log levels.
+    #[command(alias = "brokers")]
     Broker(broker::Arguments),
     /// List, describe, create, change, delete and restore topics.
     #[command(alias = "topics")]
@@ -156,6 +160,7 @@ fn run(arguments: Arguments) -> anyhow::Result<ExitCode> {
         Command::Dev(arguments) => dev::run(*arguments),
         Command::Health(arguments) => runtime()?.block_on(health::run(arguments)),
         Command::Top(arguments) => runtime()?.block_on(top::run(arguments)),
+        Command::Cluster(arguments) => runtime()?.block_on(cluster::run(arguments)),
         Command::Broker(arguments) => runtime()?.block_on(broker::run(arguments)),
         Command::Topic(arguments) => runtime()?.block_on(topic::run(arguments)),
         Command::Group(arguments) => runtime()?.block_on(group::run(arguments)),

@@ -5,6 +5,7 @@ use clap::Args;
 use odradek_admin::log_level::{LogLevelChange, ROOT_LOGGER, broker_loggers, change_log_levels};
 use odradek_client::Client;
 
+use super::target::{Brokers, parse_brokers};
 use crate::duration;
 use crate::output::{self, Output, or_dash};
 
@@ -46,19 +47,6 @@ pub(super) struct LogLevelArguments {
     /// Remove the levels that were set at run time.
     #[arg(long, conflicts_with_all = ["level", "duration"])]
     reset: bool,
-}
-
-#[derive(Debug, Clone, Copy)]
-enum Brokers {
-    All,
-    One(i32),
-}
-
-fn parse_brokers(text: &str) -> Result<Brokers, &'static str> {
-    if text == "all" {
-        return Ok(Brokers::All);
-    }
-    text.parse().map(Brokers::One).map_err(|_| "expected the id of a broker, or `all`")
 }
 
 pub(super) async fn run(client: &mut Client, arguments: LogLevelArguments, output: Output) -> anyhow::Result<()> {

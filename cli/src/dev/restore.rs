@@ -164,7 +164,7 @@ fn print_outcome(restore: &RestoreView) {
     files::print(&format!("restored snapshot {snapshot} of cluster {cluster}; its recovery point is {point}"));
     for setting in &restore.overriding_settings {
         files::print(&format!(
-            "the restored setting {} overrides your value; change it with kafka-configs.sh",
+            "the restored setting {} overrides your value; change it with `odradek broker alter`",
             escaped(setting)
         ));
     }

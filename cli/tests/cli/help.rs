@@ -13,6 +13,7 @@ use crate::{ONE_OFFSETS_PARTITION, assert_has};
 const CLIENT_COMMANDS: &[&str] = &[
     "health",
     "top",
+    "cluster",
     "broker",
     "produce",
     "consume",

@@ -6,6 +6,7 @@ mod audit;
 mod backup;
 mod brokers;
 mod clients;
+mod cluster;
 mod connectors;
 mod console;
 mod console_backup;
@@ -300,6 +301,12 @@ fn every_command_has_examples_and_completions() {
         &["quota"],
         &["quota", "list"],
         &["quota", "alter"],
+        &["broker", "alter"],
+        &["broker", "api-versions"],
+        &["broker", "unregister"],
+        &["cluster"],
+        &["cluster", "describe"],
+        &["cluster", "upgrade"],
         &["completion"],
     ] {
         let output = run(&[command, &["--help"]].concat());

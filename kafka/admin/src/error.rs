@@ -77,6 +77,14 @@ impl Error {
     }
 }
 
+/// Turns an error code other than 0 into an error.
+pub(crate) fn check_code(subject: Subject, code: i16, message: Option<&str>) -> Result<(), Error> {
+    if code == ErrorCode::None.code() {
+        return Ok(());
+    }
+    Err(ClientError::Refused { subject, code, message: message.map(Into::into) }.into())
+}
+
 fn is_denial(code: ErrorCode) -> bool {
     matches!(
         code,

@@ -1,14 +1,17 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Warns about changes to a topic's settings that would let the brokers delete more records, and resumes paused retention.
+//! Warns about changes to the settings of topics or brokers that would let the brokers delete more records, and resumes paused retention.
+
+use std::collections::BTreeSet;
 
 use odradek_client::Client;
 use odradek_model::RETENTION_PAUSED;
 
+use crate::broker::BrokerChange;
 use crate::byte_size::format_bytes;
 use crate::duration::format_duration;
 use crate::error::{Error, topic_name};
 use crate::setting_units::plain_values;
-use crate::settings::{SettingSource, broker_settings, topic_settings};
+use crate::settings::{Setting, SettingSource, broker_settings, topic_settings, value_of};
 use crate::topic::TopicChange;
 
 /// The command that ends a pause of retention.
@@ -17,6 +20,15 @@ pub const RESUME_COMMAND: &str = "odradek broker resume-retention";
 const TIERING: &str = "remote.storage.enable";
 const SETTINGS: [&str; 6] =
     ["cleanup.policy", "delete.retention.ms", "min.compaction.lag.ms", TIERING, "retention.bytes", "retention.ms"];
+
+/// The brokers' defaults for the topic settings that keep records.
+const BROKER_DEFAULTS: [(&str, &str); 5] = [
+    ("log.cleanup.policy", "cleanup.policy"),
+    ("log.cleaner.delete.retention.ms", "delete.retention.ms"),
+    ("log.cleaner.min.compaction.lag.ms", "min.compaction.lag.ms"),
+    ("log.retention.bytes", "retention.bytes"),
+    ("log.retention.ms", "retention.ms"),
+];
 
 /// Whether a dynamic setting pauses retention, so that [`resume`] has an effect. Needs DescribeConfigs on the cluster.
 ///
@@ -67,6 +79,66 @@ pub async fn warnings(client: &mut Client, change: &TopicChange) -> Result<Vec<S
         }
     }
     Ok(warnings)
+}
+
+/// A sentence for each change of the brokers' settings that would let them delete more records. Changes nothing.
+///
+/// # Errors
+/// Fails if the change affects retention, and the current settings of a running broker cannot be read.
+pub async fn broker_warnings(client: &mut Client, change: &BrokerChange) -> Result<Vec<String>, Error> {
+    let keeps_records =
+        |name: &String| name == RETENTION_PAUSED || BROKER_DEFAULTS.iter().any(|(known, _)| name == known);
+    if !change.set.keys().chain(&change.unset).any(keeps_records) {
+        return Ok(Vec::new());
+    }
+    let change = BrokerChange { set: plain_values("set", &change.set)?, ..change.clone() };
+    let mut brokers: Vec<i32> = client.brokers().collect();
+    // A stopped broker cannot report its settings, so the other brokers stand in for it.
+    if let Some(broker) = change.broker.filter(|broker| brokers.contains(broker)) {
+        brokers = vec![broker];
+    }
+    let mut warnings = BTreeSet::new();
+    for broker in brokers {
+        warnings.extend(warnings_for_broker(&broker_settings(client, broker).await?, &change));
+    }
+    Ok(warnings.into_iter().collect())
+}
+
+fn warnings_for_broker(settings: &[Setting], change: &BrokerChange) -> Vec<String> {
+    let is_removed = |name: &str| {
+        let is_dynamic = |one: &Setting| matches!(one.source, SettingSource::Broker | SettingSource::AllBrokers);
+        change.unset.iter().any(|unset| unset == name) && settings.iter().any(|one| one.name == name && is_dynamic(one))
+    };
+    let mut warnings = Vec::new();
+    for (name, topic_setting) in BROKER_DEFAULTS {
+        let old = value_of(settings, name).map(str::to_owned);
+        let old = old
+            .or_else(|| retention_in_other_units(settings).filter(|_| topic_setting == "retention.ms"))
+            .unwrap_or_default();
+        if let Some(new) = change.set.get(name) {
+            let effect = warning(topic_setting, &old, new.trim());
+            warnings.extend(
+                effect.map(|effect| format!("{effect} This applies to each topic without its own {topic_setting}.")),
+            );
+        } else if is_removed(name) {
+            warnings.push(format!("Another value replaces {name}={old}, and may keep fewer records."));
+        }
+    }
+    let is_switched_off =
+        change.set.get(RETENTION_PAUSED).is_some_and(|value| value.trim().eq_ignore_ascii_case("false"));
+    if value_of(settings, RETENTION_PAUSED) == Some("true") && (is_switched_off || is_removed(RETENTION_PAUSED)) {
+        warnings.push(
+            "Retention resumes: the brokers delete all records that exceed the limits of their topics.".to_owned(),
+        );
+    }
+    warnings
+}
+
+/// The retention in milliseconds of a broker that has no `log.retention.ms`.
+fn retention_in_other_units(settings: &[Setting]) -> Option<String> {
+    [("log.retention.minutes", 60_000), ("log.retention.hours", 3_600_000)]
+        .into_iter()
+        .find_map(|(name, unit)| Some(value_of(settings, name)?.parse::<i64>().ok()?.saturating_mul(unit).to_string()))
 }
 
 /// `None` also for an invalid value, which the brokers refuse.
