@@ -3,6 +3,7 @@
 mod deleted;
 mod election;
 mod moves;
+mod preferred;
 pub(crate) mod sizes;
 mod trim;
 
@@ -91,12 +92,14 @@ enum Command {
         after_help = "Examples:\n  odradek topic alter orders --set retention.ms=1h\n  odradek topic alter orders --partitions 24 --dry-run"
     )]
     Alter(Alter),
-    /// Move the replicas of a partition to other brokers; list and cancel such moves.
+    /// Move the replicas or the leader of a partition to other brokers; list and cancel moves.
     #[command(subcommand, after_help = moves::EXAMPLES)]
     Move(moves::Command),
     /// Delete the records before an offset or a time.
     #[command(alias = "trim-prefix")]
     Trim(trim::Arguments),
+    /// Give partitions back to their preferred leaders, the first of their replicas.
+    ElectPreferred(preferred::Arguments),
     /// Elect leaders for partitions whose complete replicas are lost, and give up their newest records.
     ElectUnclean(election::Arguments),
     /// Delete topics and their records.
@@ -183,6 +186,7 @@ async fn execute(client: &mut Client, output: Output, command: Command) -> anyho
         Command::Create(create) => self::create(client, output, create).await?,
         Command::Alter(alter) => self::alter(client, output, alter).await?,
         Command::Trim(arguments) => trim::run(client, output, arguments).await?,
+        Command::ElectPreferred(arguments) => Box::pin(preferred::run(client, output, arguments)).await?,
         Command::ElectUnclean(arguments) => Box::pin(election::run(client, output, arguments)).await?,
         Command::Delete { topics, yes } => delete(client, output, &topics, yes).await?,
         Command::Restore(arguments) => Box::pin(deleted::restore(client, output, arguments)).await?,

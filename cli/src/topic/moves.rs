@@ -1,9 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
-//! `odradek topic move`: starts, lists and cancels moves of replicas.
+//! `odradek topic move`: starts, lists and cancels moves of replicas, and moves leaders.
 use clap::Subcommand;
 use odradek_admin::overview::Survey;
-use odradek_admin::parse_partition;
 use odradek_admin::reassignment::{self, Move};
+use odradek_admin::{election, parse_partition};
 use odradek_client::Client;
 use odradek_model::TopicPartition;
 use serde_json::json;
@@ -14,7 +14,8 @@ pub(super) const EXAMPLES: &str = "\
 Examples:
   odradek topic move start orders-3 --to 2,0,1 --dry-run
   odradek topic move list
-  odradek topic move cancel orders-3";
+  odradek topic move cancel orders-3
+  odradek topic move leader orders-0 --to 2";
 
 #[derive(Debug, Subcommand)]
 pub(super) enum Command {
@@ -43,6 +44,19 @@ pub(super) enum Command {
         /// The partition, such as orders-3.
         #[arg(value_parser = parse_partition)]
         partition: TopicPartition,
+    },
+    /// Make another in-sync replica the leader. It also becomes the preferred leader, and no records are copied.
+    #[command(after_help = "Example:\n  odradek topic move leader orders-0 --to 2")]
+    Leader {
+        /// The partition, such as orders-3.
+        #[arg(value_parser = parse_partition)]
+        partition: TopicPartition,
+        /// Id of the new leader.
+        #[arg(long, value_name = "BROKER")]
+        to: i32,
+        /// Only check the partition and the broker.
+        #[arg(long)]
+        dry_run: bool,
     },
 }
 
@@ -77,6 +91,17 @@ pub(super) async fn run(client: &mut Client, output: Output, command: Command) -
                 });
                 output::table(["TOPIC", "PARTITION", "ADDING", "REMOVING", "LEFT"], rows)
                     + &output::notes(&health.missing)
+            })
+        }
+        Command::Leader { partition, to, dry_run } => {
+            let change = Box::pin(election::move_leader(client, &partition, to, dry_run)).await?;
+            let is_new = change.before != Some(to);
+            output::print_result(output, &json!({"changed": is_new && !dry_run, "leader": change}), |_| {
+                match (is_new, dry_run) {
+                    (false, _) => format!("broker {to} already leads partition {partition}\n"),
+                    (true, true) => format!("can move the leader of partition {partition} to broker {to}\n"),
+                    (true, false) => format!("moved the leader of partition {partition} to broker {to}\n"),
+                }
             })
         }
         Command::Cancel { partition } => {

@@ -115,6 +115,7 @@ fn a_move_is_checked_and_can_be_cancelled() {
     assert_eq!((&plan["move"]["before"], &plan["move"]["after"], moves()), (&before, &json!([other]), json!([])));
     dev.ok(&start);
     wait_until("bytes are left", || moves()[0]["adding"][0]["bytesLeft"].as_i64().is_some_and(|left| left > 0));
+    assert!(dev.error(&["topic", "move", "leader", "t-0", "--to", &before[0].to_string()]).contains("is being moved"));
     assert_eq!(dev.ok(&["topic", "move", "cancel", "t-0"]), "cancelled the move of partition t-0\n");
     wait_until("the old replicas are back", || moves() == json!([]) && replicas(&dev, "t") == before);
 }

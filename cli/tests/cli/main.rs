@@ -27,6 +27,7 @@ mod http;
 mod http_server;
 mod hung_broker;
 mod lag;
+mod leaders;
 mod login;
 mod options;
 mod other_format;
@@ -307,6 +308,8 @@ fn every_command_has_examples_and_completions() {
         &["cluster"],
         &["cluster", "describe"],
         &["cluster", "upgrade"],
+        &["topic", "move", "leader"],
+        &["topic", "elect-preferred"],
         &["completion"],
     ] {
         let output = run(&[command, &["--help"]].concat());
