@@ -1,5 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
-//! `odradek client`: lists the clients that are connected to a cluster.
+//! `odradek client`: lists the clients that are connected to a cluster, and subscribes to their metrics.
+mod subscription;
+
 use std::process::ExitCode;
 
 use clap::{Args, Subcommand};
@@ -39,16 +41,23 @@ enum Command {
         #[arg(long)]
         slowest: bool,
     },
+    /// Choose which clients push which of their metrics to the brokers (KIP-714).
+    #[command(subcommand)]
+    Subscription(subscription::Command),
 }
 
 pub(crate) async fn run(arguments: Arguments) -> anyhow::Result<ExitCode> {
     let mut client = arguments.cluster.connect().await?;
-    let Command::List { words, slowest } = arguments.command;
-    let mut list = Survey::new(&mut client).clients(&words.join(" ")).await?;
-    if slowest {
-        list.sort_by_latency();
+    match arguments.command {
+        Command::List { words, slowest } => {
+            let mut list = Survey::new(&mut client).clients(&words.join(" ")).await?;
+            if slowest {
+                list.sort_by_latency();
+            }
+            output::print_result(arguments.output, &list, table)?;
+        }
+        Command::Subscription(command) => Box::pin(subscription::run(&mut client, arguments.output, command)).await?,
     }
-    output::print_result(arguments.output, &list, table)?;
     Ok(ExitCode::SUCCESS)
 }
 

@@ -108,10 +108,10 @@ enum Command {
     Reset(Reset),
     /// Send the dead letters of a queue back to their topics; the same as `odradek queue redrive`.
     Redrive(redrive::Arguments),
-    /// Delete a queue's offsets and unfinished jobs for the given topics. The queue must have no running workers.
+    /// Delete a group's offsets in topics that it no longer reads. A queue also loses its unfinished jobs there.
     #[command(after_help = "Example:\n  odradek group delete-offsets mailers --topic emails --yes")]
     DeleteOffsets {
-        /// Name of the share group.
+        /// Name of the group.
         group: String,
         /// A topic; may be repeated.
         #[arg(long = "topic", value_name = "TOPIC", required = true, value_parser = TopicName::new)]

@@ -108,7 +108,7 @@ fn report_cluster(source: &Source, options: &Options, conversion: &mut Conversio
     for name in &source.metrics_subscriptions {
         let message = format!(
             "the subscription {name:?} to client metrics is not converted; set spec.clientMetrics of the Cluster, or \
-             create it again with kafka-client-metrics.sh"
+             create it again with `odradek client subscription alter`"
         );
         conversion.report(Severity::Lost, CLUSTER, "", message);
     }

@@ -1,5 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 //! `odradek client list`, and the same list in the console. `tests/browser/clients.js` has the figures of real clients.
+use serde_json::json;
+
 use crate::http::{Console, NOTHING};
 use crate::process::Dev;
 
@@ -15,4 +17,25 @@ fn the_command_and_the_console_find_their_own_connections() {
         let body = Console::of(&dev).get(path, NOTHING).body;
         assert!(body.contains("User:ANONYMOUS"), "{body}");
     }
+}
+
+#[test]
+fn a_subscription_is_created_listed_and_deleted() {
+    let dev = Dev::start(&[]);
+    let list = || dev.json(&["client", "subscription", "list"]);
+    assert_eq!(list(), json!([]));
+    dev.ok(&[
+        "client",
+        "subscription",
+        "alter",
+        "shop",
+        "--set=metrics=a.,b.",
+        "--set=interval.ms=5s",
+        "--set=match=client_id=s.*",
+    ]);
+    let settings = json!({"interval.ms": "5000", "match": "client_id=s.*", "metrics": "a.,b."});
+    assert_eq!(list(), json!([{"name": "shop", "settings": settings}]));
+    dev.ok(&["client", "subscription", "delete", "shop", "--yes"]);
+    assert_eq!(list(), json!([]));
+    assert!(dev.error(&["client", "subscription", "delete", "shop", "--yes"]).contains("does not exist"));
 }

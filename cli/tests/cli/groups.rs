@@ -9,7 +9,7 @@ use rustix::process::Signal;
 use serde_json::{Value, json};
 
 use crate::process::Dev;
-use crate::signal;
+use crate::{ONE_OFFSETS_PARTITION, signal};
 
 fn lags(dev: &Dev, group: &str) -> Vec<i64> {
     let described = dev.json(&["group", "describe", group]);
@@ -118,7 +118,7 @@ fn members_share_the_partitions_and_take_over_those_of_others() {
 
 #[test]
 fn lag_is_shown_for_all_groups_or_for_those_of_a_topic() {
-    let dev = Dev::start(&[crate::ONE_OFFSETS_PARTITION]);
+    let dev = Dev::start(&[ONE_OFFSETS_PARTITION]);
     let begun = std::time::Instant::now();
     for topic in ["a", "b"] {
         dev.ok(&["topic", "create", topic]);
@@ -147,7 +147,7 @@ fn lag_is_shown_for_all_groups_or_for_those_of_a_topic() {
 
 #[tokio::test]
 async fn leaving_fails_for_a_replaced_member_but_not_for_one_that_is_gone() {
-    let dev = Dev::start(&[crate::ONE_OFFSETS_PARTITION, "--set=group.initial.rebalance.delay.ms=0"]);
+    let dev = Dev::start(&[ONE_OFFSETS_PARTITION, "--set=group.initial.rebalance.delay.ms=0"]);
     let client = &mut Client::connect(ClientConfig::plaintext(vec![dev.bootstrap().to_owned()])).await.unwrap();
     let member = || Membership::new_static("g".to_owned(), "instance");
     let (mut replaced, mut successor) = (member(), member());
@@ -157,4 +157,21 @@ async fn leaving_fails_for_a_replaced_member_but_not_for_one_that_is_gone() {
     assert!(error.to_string().contains("FENCED_INSTANCE_ID"), "{error}");
     successor.leave(client).await.unwrap();
     successor.leave(client).await.unwrap();
+}
+
+#[test]
+fn offsets_are_deleted_only_in_topics_that_the_members_do_not_read() {
+    let dev = Dev::start(&[ONE_OFFSETS_PARTITION]);
+    for topic in ["old", "new"] {
+        dev.ok(&["produce", topic, "--create", "--value=a"]);
+    }
+    dev.ok(&["group", "reset", "g", "--offsets", "old-0=1,new-0=1"]);
+    let delete = |topic| ["group", "delete-offsets", "g", "--topic", topic, "--yes"];
+    let member = dev.command(&["consume", "new", "--group=g", "--max-messages=1"]).spawn().unwrap();
+    wait_until("the member has joined", || dev.json(&["group", "describe", "g"])["state"] == "Stable");
+    assert!(dev.error(&delete("new")).contains("its members still read"));
+    dev.ok(&delete("old"));
+    assert!(dev.refusal(&delete("old")).contains("no offsets in topic old"));
+    dev.ok(&["produce", "new", "--value=b"]);
+    assert_eq!(member.wait_with_output().unwrap().stdout, b"b\n");
 }

@@ -310,6 +310,9 @@ fn every_command_has_examples_and_completions() {
         &["cluster", "upgrade"],
         &["topic", "move", "leader"],
         &["topic", "elect-preferred"],
+        &["client", "subscription", "alter"],
+        &["client", "subscription", "list"],
+        &["client", "subscription", "delete"],
         &["completion"],
     ] {
         let output = run(&[command, &["--help"]].concat());

@@ -6,16 +6,18 @@ use std::collections::{BTreeMap, BTreeSet};
 use odradek_client::{Client, GroupDescription, Subject};
 use odradek_model::{Offset, TopicName, TopicPartition};
 use odradek_wire::ErrorCode;
+use odradek_wire::messages::{OffsetDeleteRequest, OffsetDeleteRequestPartition, OffsetDeleteRequestTopic};
 use schemars::JsonSchema;
 use serde::Serialize;
 
 use crate::command::Command;
-use crate::error::Error;
+use crate::error::{Error, check_code, topic_name};
 use crate::overview::{
     ConsumerMember, Group, GroupMember, Jobs, LagAccuracy, MemberReader, PartitionLag, PartitionName, Rebalance,
     StreamsMember, Survey, Verdict,
 };
 use crate::position::now_ms;
+use crate::propagation::REQUEST_TIMEOUT;
 use crate::settings::Setting;
 
 /// A group in the list.
@@ -251,19 +253,50 @@ pub async fn delete(client: &mut Client, group: &str) -> Result<(), Error> {
     Ok(client.delete_group(group).await?)
 }
 
-/// Deletes the state of these topics in a share group without members.
+/// Deletes a group's offsets in these topics. A share group must have no members, and also loses its unfinished jobs.
 ///
 /// # Errors
-/// Fails if the group is not a share group, has no offsets in one of the topics or still has members, if the account
-/// lacks permission, or if the coordinator is unavailable.
+/// Fails if the group does not exist, has no offsets in one of the topics or still reads them, if the account lacks
+/// permission, or if the coordinator is unavailable.
 pub async fn delete_offsets(client: &mut Client, group: &str, topics: &[TopicName]) -> Result<(), Error> {
-    check_is_queue(client, group).await?;
+    if !matches!(client.describe_group(group).await?.ok_or_else(|| not_found(group))?, GroupDescription::Share(_)) {
+        return delete_committed_offsets(client, group, topics).await;
+    }
     // Brokers report such a topic as one that does not exist.
     let known = client.share_offsets(group).await?;
     if let Some(topic) = topics.iter().find(|topic| !known.iter().any(|one| one.topic_name == topic.as_str())) {
         return Err(Error::invalid("topic", format!("group {group} has no offsets in topic {topic}")));
     }
     Ok(client.delete_share_offsets(group, topics).await?)
+}
+
+async fn delete_committed_offsets(client: &mut Client, group: &str, topics: &[TopicName]) -> Result<(), Error> {
+    let committed = client.committed_offsets(group).await?;
+    let mut request = OffsetDeleteRequest { group_id: group.into(), topics: Vec::new() };
+    for topic in topics.iter().collect::<BTreeSet<_>>() {
+        let partitions = committed.keys().filter(|one| one.topic == *topic);
+        let partitions: Vec<_> =
+            partitions.map(|one| OffsetDeleteRequestPartition { partition_index: one.partition }).collect();
+        if partitions.is_empty() {
+            return Err(Error::invalid("topic", format!("group {group} has no offsets in topic {topic}")));
+        }
+        request.topics.push(OffsetDeleteRequestTopic { name: topic.as_str().into(), partitions });
+    }
+    let coordinator = client.coordinator(group).await?;
+    let response = client.call_broker(coordinator, REQUEST_TIMEOUT, |_| request.clone()).await?;
+    check_code(Subject::Group(group.to_owned()), response.error_code, None)?;
+    for topic in &response.topics {
+        for partition in &topic.partitions {
+            if partition.error_code == ErrorCode::GroupSubscribedToTopic.code() {
+                let name = &topic.name;
+                return Err(Error::Conflict(format!(
+                    "group {group} keeps its offsets in topic {name}, which its members still read; stop them first"
+                )));
+            }
+            check_code(Subject::Topic(topic_name(&topic.name)?), partition.error_code, None)?;
+        }
+    }
+    Ok(())
 }
 
 /// The command that deletes a group, after a confirmation.

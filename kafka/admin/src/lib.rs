@@ -44,6 +44,7 @@ pub mod retention;
 pub mod rights;
 mod setting_units;
 pub mod settings;
+pub mod subscription;
 pub mod tiered_storage;
 pub mod topic;
 pub mod transaction;
