@@ -5,7 +5,7 @@ pub(crate) mod device_flow;
 mod files;
 mod jaas;
 mod login;
-mod profile;
+pub(crate) mod profile;
 mod properties;
 pub(crate) mod registry;
 mod registry_settings;
@@ -14,6 +14,7 @@ mod stored_login;
 mod stores;
 
 use std::ffi::OsString;
+use std::io::IsTerminal as _;
 use std::path::{Path, PathBuf};
 use std::sync::OnceLock;
 use std::time::Duration;
@@ -23,9 +24,11 @@ use clap::Args;
 use odradek_client::{Client, ClientConfig, TokenSource as _};
 use tokio::sync::watch;
 
-use crate::output::UsageError;
+use crate::output::{self, UsageError};
 use command_config::CommandConfig;
+pub(crate) use command_config::check_settings;
 pub(crate) use files::Files;
+pub(crate) use properties::Properties;
 use stored_login::StoredLogin;
 pub(crate) use stores::system_tls;
 
@@ -44,7 +47,7 @@ pub(crate) const RELOAD_INTERVAL: Duration = Duration::from_secs(10);
 #[derive(Debug, Args)]
 pub(crate) struct ClusterOptions {
     /// Address of a broker; several addresses are tried in order. The other brokers are discovered automatically. By
-    /// default bootstrap.servers of --command-config, or 127.0.0.1:9092.
+    /// default bootstrap.servers of --command-config or of the selected profile, or 127.0.0.1:9092.
     #[arg(
         short = 'b',
         long,
@@ -62,7 +65,7 @@ pub(crate) struct ClusterOptions {
     #[arg(long, value_name = "FILE", value_hint = clap::ValueHint::FilePath, env = CONFIG_VARIABLE, global = true)]
     #[arg(help_heading = HELP_HEADING)]
     command_config: Option<OsString>,
-    /// Use ~/.config/odradek/profiles/NAME.properties as the file of --command-config.
+    /// Use this profile of `odradek profile` instead of the selected one.
     #[arg(long, value_name = "NAME", value_parser = profile::find, env = PROFILE_VARIABLE, global = true)]
     #[arg(help_heading = HELP_HEADING)]
     profile: Option<PathBuf>,
@@ -74,6 +77,9 @@ pub(crate) struct ClusterOptions {
     /// The file is read once, since it may be a pipe.
     #[arg(skip)]
     file: OnceLock<CommandConfig>,
+    /// The file of the selected profile. It is looked up once, so that a command stays with its cluster.
+    #[arg(skip)]
+    selected: OnceLock<Result<Option<PathBuf>, String>>,
 }
 
 impl ClusterOptions {
@@ -123,6 +129,7 @@ impl ClusterOptions {
             profile: None,
             connect_timeout: None,
             file: OnceLock::new(),
+            selected: OnceLock::new(),
         }
     }
 
@@ -140,7 +147,27 @@ impl ClusterOptions {
 
     /// The file of `--command-config` or of the profile. An empty variable counts as not set.
     pub(crate) fn path(&self) -> Option<&Path> {
+        self.given_path().or_else(|| self.selected_profile().ok().flatten())
+    }
+
+    fn given_path(&self) -> Option<&Path> {
         self.command_config.as_deref().filter(|path| !path.is_empty()).map(Path::new).or(self.profile.as_deref())
+    }
+
+    /// The file of the selected profile, unless an option or a variable chooses the cluster.
+    fn selected_profile(&self) -> Result<Option<&Path>> {
+        if !self.bootstrap_server.is_empty() || self.given_path().is_some() {
+            return Ok(None);
+        }
+        let selected = self.selected.get_or_init(|| {
+            let path = profile::selected_path().map_err(|error| format!("{error:#}"))?;
+            // A person may have forgotten the selection, and believe that this is the cluster on the laptop.
+            if let Some(name) = path.as_deref().and_then(Path::file_stem).filter(|_| std::io::stderr().is_terminal()) {
+                output::note(&format!("odradek: using profile {}", name.display()));
+            }
+            Ok(path)
+        });
+        Ok(selected.as_ref().map_err(|message| UsageError(message.clone()))?.as_deref())
     }
 
     fn file(&self) -> Result<Option<&CommandConfig>> {
@@ -152,6 +179,7 @@ impl ClusterOptions {
             );
             return Err(UsageError(message).into());
         }
+        self.selected_profile()?;
         if let (Some(path), None) = (self.path(), self.file.get()) {
             let _ = self.file.set(CommandConfig::read(path)?);
         }

@@ -30,7 +30,7 @@ const GROUPS: [(&str, &[&str]); 6] = [
             "backup",
         ],
     ),
-    ("Your account", &["login", "token", "logout"]),
+    ("Your clusters and your account", &["profile", "login", "token", "logout"]),
     ("Kubernetes", &["status", "restart", "rebalance", "pause", "resume", "connector", "client-files", "convert"]),
     ("Other", &[]),
 ];

@@ -35,6 +35,7 @@ mod next_steps;
 mod output;
 mod plugin;
 mod produce;
+mod profile;
 mod progress;
 mod queue;
 mod quota;
@@ -103,6 +104,9 @@ enum Command {
     /// List, set and remove the quotas of users, client ids and IP addresses.
     #[command(alias = "quotas")]
     Quota(quota::Arguments),
+    /// Save the connection settings of clusters, and select the one that commands use.
+    #[command(alias = "profiles")]
+    Profile(profile::Arguments),
     #[command(flatten)]
     Login(login::Command),
     /// Show who has changed, read or written what.
@@ -169,6 +173,7 @@ fn run(arguments: Arguments) -> anyhow::Result<ExitCode> {
         Command::User(arguments) => runtime()?.block_on(user::run(arguments)),
         Command::Acl(arguments) => runtime()?.block_on(acl::run(arguments)),
         Command::Quota(arguments) => runtime()?.block_on(quota::run(arguments)),
+        Command::Profile(arguments) => profile::run(arguments),
         Command::Login(command) => runtime()?.block_on(login::run(command)),
         Command::Audit(arguments) => runtime()?.block_on(audit::run(arguments)),
         Command::Volume(arguments) => volume::run(arguments),

@@ -103,7 +103,7 @@ pub(crate) async fn run(arguments: Arguments) -> anyhow::Result<ExitCode> {
 }
 
 /// Asks twice on a terminal; otherwise reads one line, which must be the whole input.
-fn read_password(name: String) -> anyhow::Result<NewPassword> {
+pub(crate) fn read_password(name: String) -> anyhow::Result<NewPassword> {
     let mut text = String::new();
     if io::stdin().is_terminal() {
         text = ask_without_echo(&format!("Password of {name}: "))?;

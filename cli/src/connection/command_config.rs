@@ -104,6 +104,14 @@ fn read(path: &Path, files: &mut Files) -> Result<Content> {
     config.with_context(|| format!("--command-config {}", path.display()))
 }
 
+/// Fails unless commands could use a file with these settings. Connects to nothing.
+pub(crate) fn check_settings(settings: &Properties) -> Result<()> {
+    let mut files = Files::default();
+    let config = interpret(settings, &mut files)?;
+    StoredLogin::of(settings, &config, &mut files)?;
+    RegistrySettings::read(settings, &config, &mut files).map(drop)
+}
+
 fn interpret(settings: &Properties, files: &mut Files) -> Result<ClientConfig> {
     ensure!(settings.iter().next().is_some(), "the file has no settings");
     let has_java_setting =

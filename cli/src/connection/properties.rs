@@ -1,7 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Parses Java's properties files (`java.util.Properties.load`). Error messages never quote values, which may be
+//! Reads and writes Java's properties files (`java.util.Properties.load`). Error messages never quote values, which may be
 //! secret.
 use std::collections::BTreeMap;
+use std::fmt::Write as _;
+use std::path::Path;
 
 use anyhow::{Context as _, Result};
 
@@ -10,7 +12,7 @@ const BLANKS: [char; 3] = [' ', '\t', '\x0c'];
 
 /// Settings by name. Has no `Debug`, since some are passwords.
 #[derive(Default)]
-pub(super) struct Properties(BTreeMap<String, String>);
+pub(crate) struct Properties(BTreeMap<String, String>);
 
 impl FromIterator<(String, String)> for Properties {
     /// The last of several values of a name counts.
@@ -21,7 +23,7 @@ impl FromIterator<(String, String)> for Properties {
 
 impl Properties {
     /// Parses a file in UTF-8, or else in ISO 8859-1. Values are trimmed, as by Kafka's `ConfigDef`.
-    pub(super) fn parse(bytes: &[u8]) -> Result<Self> {
+    pub(crate) fn parse(bytes: &[u8]) -> Result<Self> {
         let latin = |_| bytes.iter().copied().map(char::from).collect();
         let text: String = String::from_utf8(bytes.to_vec()).unwrap_or_else(latin);
         let text = text.trim_start_matches('\u{feff}').replace("\r\n", "\n");
@@ -45,16 +47,28 @@ impl Properties {
         Ok(Self(settings))
     }
 
+    /// Reads and parses a file.
+    pub(crate) fn read(path: &Path) -> Result<Self> {
+        Self::parse(&super::files::read(path)?).with_context(|| path.display().to_string())
+    }
+
+    /// The content of a file with these settings. It is ASCII, so that Kafka's tools read the same values.
+    pub(crate) fn text(&self) -> String {
+        self.iter().fold(String::new(), |text, (name, value)| {
+            text + &escape(name, "\\=: #!") + "=" + &escape(value, "\\") + "\n"
+        })
+    }
+
     /// The value, unless it is missing or empty.
-    pub(super) fn get(&self, name: &str) -> Option<&str> {
+    pub(crate) fn get(&self, name: &str) -> Option<&str> {
         self.get_even_empty(name).filter(|value| !value.is_empty())
     }
 
-    pub(super) fn get_even_empty(&self, name: &str) -> Option<&str> {
+    pub(crate) fn get_even_empty(&self, name: &str) -> Option<&str> {
         self.0.get(name).map(String::as_str)
     }
 
-    pub(super) fn iter(&self) -> impl Iterator<Item = (&str, &str)> {
+    pub(crate) fn iter(&self) -> impl Iterator<Item = (&str, &str)> {
         self.0.iter().map(|(name, value)| (name.as_str(), value.as_str()))
     }
 }
@@ -70,6 +84,25 @@ fn split(line: &str) -> (&str, &str) {
     let (name, rest) = line.split_at(end.unwrap_or(line.len()));
     let rest = rest.trim_start_matches(BLANKS);
     (name, rest.strip_prefix(['=', ':']).unwrap_or(rest))
+}
+
+/// Puts a backslash before each of the `special` characters, and escapes all that are not printable ASCII.
+fn escape(text: &str, special: &str) -> String {
+    let mut escaped = String::new();
+    for character in text.chars() {
+        if special.contains(character) {
+            escaped.extend(['\\', character]);
+        } else if character == '\n' {
+            escaped.push_str("\\n");
+        } else if (' '..='~').contains(&character) {
+            escaped.push(character);
+        } else {
+            for unit in character.encode_utf16(&mut [0; 2]) {
+                let _ = write!(escaped, "\\u{unit:04x}");
+            }
+        }
+    }
+    escaped
 }
 
 fn unescape(text: &str) -> Option<String> {
@@ -114,6 +147,13 @@ mod tests {
             ["a|ä", "b|x=y", "c|3", "d|", "e|one two#three", "f|c:\\", "g h=|ä😀q", "z|end"]
         );
         assert_eq!(parse(b"a=\xe4"), ["a|ä"]);
+    }
+
+    #[test]
+    fn written_settings_are_read_back_unchanged() {
+        let settings: Properties = [("#a b=:".to_owned(), "=x\\\ny=\r\t😀ä\\".to_owned())].into_iter().collect();
+        assert!(settings.text().is_ascii());
+        assert_eq!(parse(settings.text().as_bytes()), ["#a b=:|=x\\\ny=\r\t😀ä\\"]);
     }
 
     #[test]

@@ -71,6 +71,13 @@ impl RegistryAddress {
             let message = format!("a profile cannot be combined with --registry; also check {REGISTRY_VARIABLE}");
             return Err(UsageError(message).into());
         }
+        if given.is_some() && cluster.selected_profile()?.is_some() {
+            let message = format!(
+                "the selected profile cannot be combined with --registry or {REGISTRY_VARIABLE}; also name a cluster with \
+                 --bootstrap-server, or run `odradek profile use --none`"
+            );
+            return Err(UsageError(message).into());
+        }
         let RegistrySettings { url: of_file, login, .. } = settings(cluster.file()?)?;
         if given.is_some() && given != of_file && cluster.file()?.is_some_and(|file| file.login.is_some()) {
             let message = format!(

@@ -34,6 +34,7 @@ const CLIENT_COMMANDS: &[&str] = &[
     "registry",
     "rest-proxy",
     "completion",
+    "profile",
 ];
 
 /// Errors of correct examples: a question needs a terminal, several examples make the same change, and no client can

@@ -33,6 +33,7 @@ mod options;
 mod other_format;
 mod plugins;
 mod process;
+mod profiles;
 mod queue_commands;
 mod queues;
 mod quotas;
@@ -313,6 +314,9 @@ fn every_command_has_examples_and_completions() {
         &["client", "subscription", "alter"],
         &["client", "subscription", "list"],
         &["client", "subscription", "delete"],
+        &["profile"],
+        &["profile", "create"],
+        &["profile", "use"],
         &["completion"],
     ] {
         let output = run(&[command, &["--help"]].concat());

@@ -87,6 +87,7 @@ impl Terminal {
         command
             .current_dir(&self.home)
             .envs(["HOME", "TMPDIR", "XDG_RUNTIME_DIR"].map(|name| (name, self.home.path())));
+        command.env_remove("XDG_CONFIG_HOME");
         command.env("PROGRAM", BINARY).env("CHECKOUT", checkout()).env("ODRADEK_BOOTSTRAP_SERVER", &self.bootstrap);
         command
     }
