@@ -28,6 +28,7 @@ mod duration;
 mod group;
 mod health;
 mod help;
+mod hints;
 mod kubectl;
 mod login;
 mod manifest_files;
@@ -197,16 +198,21 @@ fn run(arguments: Arguments) -> anyhow::Result<ExitCode> {
     }
 }
 
-/// Parses the command line. Ends the process after `--help`, or with wrong arguments.
-fn parse() -> Arguments {
+/// Parses the command line. Ends the process after `--help`, or with wrong arguments for which there is no hint.
+fn parse() -> anyhow::Result<Arguments> {
     let mut command = help::arrange(plugin::adapt_help(Arguments::command()));
     let words = connection::command_first(std::env::args_os().collect());
-    let matches = command.try_get_matches_from_mut(words).unwrap_or_else(|error| error.exit());
-    Arguments::from_arg_matches(&matches).unwrap_or_else(|error| error.format(&mut command).exit())
+    let matches = match command.try_get_matches_from_mut(&words) {
+        Ok(matches) => matches,
+        Err(error) => {
+            return Err(UsageError(hints::find(&command, &error, &words).unwrap_or_else(|| error.exit())).into());
+        }
+    };
+    Ok(Arguments::from_arg_matches(&matches).unwrap_or_else(|error| error.format(&mut command).exit()))
 }
 
 fn main() -> ExitCode {
-    let error = match run(parse()) {
+    let error = match parse().and_then(run) {
         Err(error) if !error.is::<ClosedOutput>() => error,
         outcome => {
             odradek_assembly::logging::finish(None);

@@ -113,6 +113,30 @@ fn until_ends_before_its_position_also_for_a_group() {
 }
 
 #[test]
+fn a_command_of_another_tool_gets_a_hint() {
+    for (line, hint) in [
+        ("version", "unknown command version; use `odradek --version`"),
+        ("cluster info", "unknown command info; use `odradek cluster describe`"),
+        ("-b kafka topic consume orders", "use `odradek consume TOPIC`"),
+        (
+            "topics --bootstrap-server kafka --create --topic orders",
+            "unknown option --create; use `odradek topic create TOPIC`",
+        ),
+        ("kafka-configs.sh --alter --entity-type users", "use `odradek quota alter`"),
+        ("kafka-transactions.sh list", "use `odradek transaction`"),
+        ("consume --topic=orders", "use `odradek consume TOPIC`"),
+        ("registry schema list", "use `odradek schema`"),
+    ] {
+        let output = run(&line.split(' ').collect::<Vec<_>>());
+        assert_eq!(output.status.code(), Some(2), "{line}");
+        assert_has(&error_line(&output), hint);
+    }
+    // A name that is also a word of a hint does not hide the real mistake.
+    let other = run(&["topic", "describe", "consume", "--verbose"]);
+    assert_has(&String::from_utf8_lossy(&other.stderr), "unexpected argument '--verbose'");
+}
+
+#[test]
 fn a_misspelt_name_gets_a_suggestion() {
     let dev = Dev::start(&[ONE_OFFSETS_PARTITION]);
     dev.ok(&["topic", "create", "orders"]);
