@@ -128,7 +128,7 @@ enum Command {
     /// Create, inspect, purge and redrive queues, and post their jobs to a URL.
     #[command(alias = "queues")]
     Queue(queue::Arguments),
-    /// List, describe, register, check and delete schemas.
+    /// List, register, check, import and delete schemas, and set their compatibility.
     #[command(alias = "schemas")]
     Schema(schema::Arguments),
     /// Serve web pages that show and search a cluster.

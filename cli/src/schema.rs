@@ -3,6 +3,7 @@
 mod file;
 mod import;
 mod reasons;
+mod setting;
 
 use std::fmt::Write as _;
 use std::process::ExitCode;
@@ -10,7 +11,9 @@ use std::process::ExitCode;
 use anyhow::{Context as _, Result};
 use clap::builder::NonEmptyStringValueParser;
 use clap::{Args, Subcommand};
-use odradek_registry_client::{Compatibility, Loader, Registry, SubjectDescription, SubjectSummary, SubjectVersion};
+use odradek_registry_client::{
+    Compatibility, Loader, Registry, Setting, SubjectDescription, SubjectSummary, SubjectVersion,
+};
 use serde_json::json;
 
 use crate::connection::ClusterOptions;
@@ -26,7 +29,7 @@ Examples:
   odradek schema describe orders-value
   odradek produce orders --value-schema latest < order.json";
 
-/// List, describe, register, check and delete schemas.
+/// List, register, check, import and delete schemas, and set their compatibility.
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct Arguments {
@@ -50,8 +53,11 @@ enum Command {
     #[command(after_help = "Example:\n  odradek schema describe orders-value --version 1")]
     Describe {
         /// Name of the subject.
-        #[arg(value_parser = NonEmptyStringValueParser::new())]
-        subject: String,
+        #[arg(value_parser = NonEmptyStringValueParser::new(), required_unless_present = "id")]
+        subject: Option<String>,
+        /// Show the first subject and version that have the schema with this id, as it occurs in a record.
+        #[arg(long, value_name = "ID", conflicts_with_all = ["subject", "version"])]
+        id: Option<i32>,
         /// The version to show. By default the latest.
         #[arg(long, value_name = "N", value_parser = clap::value_parser!(i32).range(1..))]
         version: Option<i32>,
@@ -78,6 +84,12 @@ enum Command {
         #[arg(short, long)]
         yes: bool,
     },
+    /// Show or set the compatibility level, which decides what the next version of a subject may change.
+    #[command(after_help = setting::COMPATIBILITY_EXAMPLES)]
+    Compatibility(setting::Arguments),
+    /// Show or set the mode, which decides whether a subject accepts new versions.
+    #[command(after_help = setting::MODE_EXAMPLES)]
+    Mode(setting::Arguments),
     Import(import::Arguments),
 }
 
@@ -93,7 +105,11 @@ pub(crate) async fn run(arguments: Arguments) -> Result<ExitCode> {
                 output::table(["SUBJECT", "FORMAT", "VERSION", "ID"], all.iter().map(row))
             })?;
         }
-        Command::Describe { subject, version } => {
+        Command::Describe { subject, version, id } => {
+            let (subject, version) = match id {
+                Some(id) => find_version(&registry, id).await?,
+                None => (subject.unwrap_or_default(), version),
+            };
             output::print_result(output, &registry.describe(&subject, version).await?, describe)?;
         }
         Command::Register(schema) => {
@@ -106,6 +122,10 @@ pub(crate) async fn run(arguments: Arguments) -> Result<ExitCode> {
             })?;
         }
         Command::Check(schema) => return check(&registry, &schema, output).await,
+        Command::Compatibility(arguments) => {
+            Box::pin(setting::run(&registry, Setting::Compatibility, &arguments, output)).await?;
+        }
+        Command::Mode(arguments) => Box::pin(setting::run(&registry, Setting::Mode, &arguments, output)).await?,
         Command::Import(arguments) => return Box::pin(import::run(&registry, &arguments, output)).await,
         Command::Delete { subject, version, permanent, yes } => {
             let what = version.map_or_else(|| "all versions".to_owned(), |number| format!("version {number}"));
@@ -119,6 +139,12 @@ pub(crate) async fn run(arguments: Arguments) -> Result<ExitCode> {
         }
     }
     Ok(ExitCode::SUCCESS)
+}
+
+async fn find_version(registry: &Registry, id: i32) -> Result<(String, Option<i32>)> {
+    let first = registry.versions_of_id(id, "").await?.into_iter().min();
+    let (subject, version) = first.with_context(|| format!("only deleted versions have the schema with id {id}"))?;
+    Ok((subject, Some(version.try_into()?)))
 }
 
 fn describe(description: &SubjectDescription) -> String {

@@ -317,6 +317,8 @@ fn every_command_has_examples_and_completions() {
         &["profile"],
         &["profile", "create"],
         &["profile", "use"],
+        &["schema", "compatibility"],
+        &["schema", "mode"],
         &["completion"],
     ] {
         let output = run(&[command, &["--help"]].concat());

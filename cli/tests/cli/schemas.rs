@@ -520,3 +520,24 @@ fn a_caller_that_gives_up_during_a_lookup_costs_no_job_its_only_attempt() {
     wait_until("the end of the lock", || count("locked") == 0);
     assert_eq!(count("waiting"), 4);
 }
+
+#[test]
+fn a_subject_inherits_its_level_and_its_mode_unless_it_has_its_own() {
+    let dev = Dev::start(&[]);
+    let file = tempfile::Builder::new().suffix(".avsc").tempfile().unwrap();
+    std::fs::write(&file, r#""string""#).unwrap();
+    let register = ["schema", "register", "a", file.path().to_str().unwrap()];
+    dev.ok(&["schema", "mode", "a", "--set=readonly"]);
+    assert_has(&dev.error(&register), "42205");
+    assert_eq!(dev.ok(&["schema", "mode", "a", "--unset"]), "subject a: mode READWRITE\n");
+    let id = dev.json(&register)["id"].to_string();
+    assert_has(&dev.ok(&["schema", "describe", "--id", &id]), "subject a: versions 1");
+
+    dev.ok(&["schema", "compatibility", "--global", "--set=FORWARD"]);
+    dev.ok(&["schema", "compatibility", "a", "--set=NONE"]);
+    assert_eq!(dev.json(&["schema", "compatibility", "a"]), json!({"subject": "a", "compatibility": "NONE"}));
+    for _ in 0..2 {
+        assert_eq!(dev.json(&["schema", "compatibility", "a", "--unset"])["compatibility"], "FORWARD");
+    }
+    assert_has(&dev.error(&["schema", "compatibility", "a", "--set=some"]), "42203");
+}

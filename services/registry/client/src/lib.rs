@@ -18,6 +18,7 @@ mod framing;
 mod import;
 mod loader;
 mod resolver;
+mod settings;
 mod subjects;
 
 pub use connection::{Login, MAX_RESPONSE_BYTES, Registry};
@@ -28,4 +29,5 @@ pub use framing::subject_of;
 pub use import::{ImportReport, Snapshot};
 pub use loader::Loader;
 pub use resolver::{ResolvedSchema, Resolver, SchemaSource, Selector, SubjectName};
+pub use settings::Setting;
 pub use subjects::{Compatibility, Definition, Reference, SubjectDescription, SubjectSummary, SubjectVersion};
