@@ -19,6 +19,7 @@ mod damage;
 mod dev;
 mod device_login;
 mod egress_proxy;
+mod equivalents;
 mod group_types;
 mod groups;
 mod guards;
