@@ -3,7 +3,7 @@
 //! the internal topics of coordinators.
 //!
 //! This part needs the [`Cluster`], through which it reaches the controller, the audit log, and the settings of the internal topics.
-use std::collections::HashSet;
+use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -15,12 +15,14 @@ use odradek_model::{
 };
 use odradek_net::ConnectionContext;
 use odradek_net::log_rate_limiter::LogRateLimiter;
+use odradek_net::shared_limit::{LimitPermit, SharedLimit};
 use odradek_peers::PRIVATE_LISTENER;
 use odradek_platform::clock::Random;
 use odradek_platform::failure::catch_panic;
 use odradek_wire::messages::{CreatableTopic, CreatableTopicConfig, CreateTopicsRequest};
 use odradek_wire::{ApiKey, ErrorCode};
 use parking_lot::Mutex;
+use tokio::time::{Instant, timeout_at};
 use tokio_util::sync::CancellationToken;
 
 use crate::audit::{Audit, ChangeSet, Resource, Results};
@@ -31,6 +33,14 @@ use crate::coordinator_kinds::CoordinatorDescription;
 /// work. A topic beyond the limit is created when it is requested again.
 const MAX_AUTO_CREATIONS: usize = 100;
 
+/// How long after the start of a creation Metadata requests wait for it. A creation usually takes some milliseconds. The wait is
+/// below the shortest usual timeout of clients for Metadata, which is 5 s in kcat.
+const MAX_AUTO_CREATION_WAIT: Duration = Duration::from_secs(4);
+
+/// The memory of all Metadata requests that wait for creations: enough for 2,000 usual ones, as when all instances of a large
+/// application start together.
+const MAX_WAITING_BYTES: usize = 8 << 20;
+
 /// Timeout of the request to the controller, as for the requests of clients that this broker forwards.
 const FORWARDING_TIMEOUT: Duration = Duration::from_secs(15);
 
@@ -38,7 +48,9 @@ const FORWARDING_TIMEOUT: Duration = Duration::from_secs(15);
 #[derive(Debug)]
 pub(crate) struct TopicCreator {
     /// The topics that are being created for clients, and their number for each account.
-    auto_creations: Mutex<(HashSet<String>, Allowances<Account>)>,
+    auto_creations: Mutex<(HashMap<String, AutoCreation>, Allowances<Account>)>,
+    /// Shares [`MAX_WAITING_BYTES`] among the clients.
+    waiting_bytes: Arc<SharedLimit>,
     /// Limits the warnings about internal topics that cannot be created.
     internal_topic_failures: LogRateLimiter,
     cluster: Arc<Cluster>,
@@ -46,6 +58,22 @@ pub(crate) struct TopicCreator {
     settings: Arc<BrokerSettings>,
     random: Arc<dyn Random>,
     tiers_new_topics: bool,
+}
+
+/// A running creation of a topic that a client has requested.
+#[derive(Debug, Clone)]
+pub(crate) struct AutoCreation {
+    /// Cancelled when the leaders have their logs, or when the creation has failed.
+    finished: CancellationToken,
+    deadline: Instant,
+}
+
+impl AutoCreation {
+    /// Waits until the creation has finished or is late. All requests share the deadline, so a stalled creation does not delay
+    /// each of a client's retries again.
+    pub(crate) async fn wait(&self) {
+        _ = timeout_at(self.deadline, self.finished.cancelled()).await;
+    }
 }
 
 impl TopicCreator {
@@ -57,7 +85,8 @@ impl TopicCreator {
         tiers_new_topics: bool,
     ) -> Self {
         Self {
-            auto_creations: Mutex::new((HashSet::new(), Allowances::new(MAX_AUTO_CREATIONS))),
+            auto_creations: Mutex::new((HashMap::new(), Allowances::new(MAX_AUTO_CREATIONS))),
+            waiting_bytes: SharedLimit::new(MAX_WAITING_BYTES),
             internal_topic_failures: LogRateLimiter::default(),
             cluster: Arc::clone(cluster),
             audit: Arc::clone(audit),
@@ -100,6 +129,11 @@ impl TopicCreator {
         Ok(outcome)
     }
 
+    /// Lets a request that occupies `bytes` wait for creations. `None` if the client has used up its allowance.
+    pub(crate) fn permit_wait(&self, client: &ConnectionContext, bytes: usize) -> Option<LimitPermit> {
+        self.waiting_bytes.try_take(&client.flow(), bytes)
+    }
+
     /// A random topic id, which is none of the ids that Kafka reserves.
     pub(crate) fn new_topic_id(&self) -> TopicId {
         TopicId(self.random.uuid())
@@ -107,15 +141,24 @@ impl TopicCreator {
 }
 
 /// Creates a topic in the background (`auto.create.topics.enable`). The topic is charged to the account of `client`.
-pub(crate) fn auto_create_topic(creator: &Arc<TopicCreator>, client: &ConnectionContext, name: &str) {
+/// Returns the creation, which another request may have started, or `None` if the account has too many running creations.
+pub(crate) fn auto_create_topic(
+    creator: &Arc<TopicCreator>,
+    client: &ConnectionContext,
+    name: &str,
+) -> Option<AutoCreation> {
     let account = client.account();
+    let creation =
+        AutoCreation { finished: CancellationToken::new(), deadline: Instant::now() + MAX_AUTO_CREATION_WAIT };
     {
         let (names, allowances) = &mut *creator.auto_creations.lock();
-        if names.contains(name) || allowances.try_take(&account, 1).is_err() {
-            return;
+        if let Some(running) = names.get(name) {
+            return Some(running.clone());
         }
-        names.insert(name.to_owned());
+        allowances.try_take(&account, 1).ok()?;
+        names.insert(name.to_owned(), creation.clone());
     }
+    let finished = creation.finished.clone();
     let client = client.clone();
     let creator = Arc::clone(creator);
     let name = name.to_owned();
@@ -128,7 +171,9 @@ pub(crate) fn auto_create_topic(creator: &Arc<TopicCreator>, client: &Connection
         let (names, allowances) = &mut *creator.auto_creations.lock();
         names.remove(&name);
         allowances.release(&account, 1);
+        finished.cancel();
     });
+    Some(creation)
 }
 
 /// Creates the topic of the coordinators if it does not exist.

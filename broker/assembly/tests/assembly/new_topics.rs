@@ -33,6 +33,24 @@ async fn write(leaders: &mut [Connection], named: &MetadataResponse, partition: 
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_topic_that_is_created_automatically_is_ready_in_the_same_response() {
+    let mut cluster = Cluster::start_with(&[("num.partitions", "3")]).await;
+    cluster.three_voters().await;
+    let mut leaders = [cluster.client(0).await, cluster.client(1).await, cluster.client(2).await];
+    for number in 0..6 {
+        // Two brokers are asked for the same topic at once, so one of their creations fails.
+        let (mut one, mut other) = (cluster.client(number % 3).await, cluster.client((number + 1) % 3).await);
+        let topic = format!("automatic-{number}");
+        for named in <[_; 2]>::from(tokio::join!(metadata(&mut one, &topic), metadata(&mut other, &topic))) {
+            assert_eq!((named.topics[0].error_code, named.topics[0].partitions.len()), (0, 3), "{topic}");
+            assert!(named.topics[0].partitions.iter().all(|partition| partition.error_code == 0), "{named:?}");
+            assert_eq!(write(&mut leaders, &named, number as i32 % 3).await, 0);
+        }
+    }
+    cluster.kill_all().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn leaders_accept_the_first_record_of_a_new_partition() {
     let mut cluster = Cluster::start().await;
     let (controller, _) = cluster.controller().await;

@@ -9,7 +9,7 @@ use crate::support::{
     BY_NAME, batch, commit_request, config, connect, create, fetch_request, list_offsets_request, now_ms,
     offset_fetch_request, produce, produce_request, start, start_with, try_start,
 };
-use odradek_harness::{TIMEOUT, eventually_async};
+use odradek_harness::TIMEOUT;
 use odradek_records::Batches;
 use odradek_wire::messages::{
     ApiVersionsRequest, DeleteTopicState, DeleteTopicsRequest, DescribeConfigsRequest, DescribeConfigsResource,
@@ -230,7 +230,7 @@ async fn producer_ids_are_unique_and_internal_topics_are_protected() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_metadata_request_creates_a_missing_topic_in_the_background() {
+async fn a_metadata_request_returns_the_topic_that_it_creates() {
     let folder = tempfile::tempdir().unwrap();
     let (broker, address) = start(folder.path()).await;
     let mut client = connect(address).await;
@@ -238,12 +238,10 @@ async fn a_metadata_request_creates_a_missing_topic_in_the_background() {
         topics: Some(vec![MetadataRequestTopic { name: Some(name.into()), ..MetadataRequestTopic::default() }]),
         ..MetadataRequest::default()
     };
-    assert_eq!(client.call(ask("new")).await.unwrap().topics[0].error_code, 3);
-    let is_created = async || {
-        anyhow::ensure!(client.call(ask("new")).await?.topics[0].error_code == 0);
-        Ok(())
-    };
-    eventually_async(TIMEOUT, is_created).await.unwrap();
+    let created = client.call(ask("new_topic")).await.unwrap().topics.remove(0);
+    assert_eq!((created.error_code, created.partitions[0].error_code), (0, 0));
+    // The controller rejects this name, because it collides with the first one.
+    assert_eq!(client.call(ask("new.topic")).await.unwrap().topics[0].error_code, 3);
     assert_eq!(client.call(ask("bad name")).await.unwrap().topics[0].error_code, 17);
     assert_eq!(client.version(ApiKey::Metadata), Some(13));
     broker.shutdown().await;

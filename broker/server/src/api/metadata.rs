@@ -19,8 +19,8 @@ use crate::authorization::{Access, Authorize};
 use crate::broker::Broker;
 use crate::cluster::TopicSelection;
 use crate::request::{HandlerOutcome, RequestContext};
-use crate::request_threads::FEW_PARTITIONS;
-use crate::topic_creation::auto_create_topic;
+use crate::request_threads::{FEW_PARTITIONS, has_long_lists};
+use crate::topic_creation::{AutoCreation, auto_create_topic};
 
 /// The authorized operations of a topic need eight decisions by ACLs. For more topics than this, they exceed the 500 names that a
 /// thread which serves sockets may handle at once.
@@ -29,36 +29,54 @@ const FEW_TOPICS_WITH_OPERATIONS: usize = 60;
 /// The handler checks each topic: what is missing in the request may be created, or be all topics.
 impl Authorize for MetadataRequest {}
 
+/// The task and the timer of a waiting request.
+const WAITING_REQUEST_BYTES: usize = 4 << 10;
+
+/// A request, with everything that its response needs.
+struct Query {
+    broker: Arc<Broker>,
+    request: MetadataRequest,
+    request_bytes: usize,
+    version: i16,
+    access: Access,
+    connection: ConnectionContext,
+    /// Set after the wait for new topics. A topic that is still missing then is not created a second time.
+    has_waited: bool,
+}
+
 pub(crate) fn handle(
     broker: &Arc<Broker>,
     context: &RequestContext<'_>,
     request: MetadataRequest,
 ) -> HandlerOutcome<MetadataResponse> {
-    let (version, listener) = (context.version, Arc::clone(&context.connection.listener));
-    let access = context.access.clone();
-    let creator = context.connection.clone();
-    let topics = selected_topics(&request, version);
+    start(Query {
+        broker: Arc::clone(broker),
+        request,
+        request_bytes: context.request_bytes,
+        version: context.version,
+        access: context.access.clone(),
+        connection: context.connection.clone(),
+        has_waited: false,
+    })
+}
+
+/// Responds once the leaders of the requested topics are known to serve requests.
+fn start(query: Query) -> HandlerOutcome<MetadataResponse> {
+    let Query { broker, request, version, access, connection, .. } = &query;
+    let topics = selected_topics(request, *version);
     let image = broker.image();
     let has_many_decisions = request.include_topic_authorized_operations
         && !access.is_unlimited()
         && request.topics.as_ref().map_or_else(|| image.topic_count(), Vec::len) > FEW_TOPICS_WITH_OPERATIONS;
     let is_large = has_many_decisions || topics.partitions(&image) > FEW_PARTITIONS;
     let has_leaders = broker.cluster.remote_leaders(&image, &topics).is_empty();
-    let broker = Arc::clone(broker);
-    let describe = {
-        let broker = Arc::clone(&broker);
-        move |image: Arc<Image>| {
-            let respond = move || {
-                HandlerOutcome::ready(respond(&broker, &image, version, &listener, &access, &creator, &request))
-            };
-            if is_large { HandlerOutcome::Expensive(Box::new(respond)) } else { respond() }
-        }
-    };
+    let (broker, stopping) = (Arc::clone(broker), connection.stopping.clone());
+    let describe =
+        move |image: Arc<Image>| HandlerOutcome::expensive_if(is_large, move || respond_or_wait(query, &image));
     if has_leaders {
         return describe(image);
     }
     // Clients often send this request because they have lost the connection to a leader, or for a new topic.
-    let stopping = context.connection.stopping.clone();
     HandlerOutcome::PendingOutcome(Box::pin(async move {
         let image = tokio::select! {
             biased;
@@ -66,6 +84,34 @@ pub(crate) fn handle(
             image = broker.cluster.await_leaders(&topics) => image,
         };
         describe(image)
+    }))
+}
+
+/// If the request creates topics, waits for them and starts again, so that the whole response is current. Some clients, such as
+/// KafkaJS, treat `UNKNOWN_TOPIC_OR_PARTITION` as a permanent error.
+fn respond_or_wait(query: Query, image: &Image) -> HandlerOutcome<MetadataResponse> {
+    let (response, creations) = respond(&query, image);
+    if creations.is_empty() {
+        return HandlerOutcome::ready(response);
+    }
+    let names = query.request.topics.as_ref().map_or(0, Vec::len);
+    let list_bytes = names * (size_of::<MetadataRequestTopic>() + size_of::<AutoCreation>());
+    let bytes = WAITING_REQUEST_BYTES + query.request_bytes + list_bytes;
+    let Some(permit) = query.broker.topic_creator.permit_wait(&query.connection, bytes) else {
+        return HandlerOutcome::ready(response);
+    };
+    HandlerOutcome::PendingOutcome(Box::pin(async move {
+        let all_finished = async {
+            for creation in &creations {
+                creation.wait().await;
+            }
+        };
+        query.connection.stopping.run_until_cancelled(all_finished).await;
+        HandlerOutcome::expensive_if(has_long_lists(list_bytes), move || {
+            // The request keeps its memory while it waits for a thread too.
+            let _permit = permit;
+            start(Query { has_waited: true, ..query })
+        })
     }))
 }
 
@@ -80,15 +126,10 @@ fn selected_topics(request: &MetadataRequest, version: i16) -> TopicSelection {
     }
 }
 
-fn respond(
-    broker: &Arc<Broker>,
-    image: &Image,
-    version: i16,
-    listener: &str,
-    access: &Access,
-    creator: &ConnectionContext,
-    request: &MetadataRequest,
-) -> MetadataResponse {
+/// Also returns the running creations of the requested topics.
+fn respond(query: &Query, image: &Image) -> (MetadataResponse, Vec<AutoCreation>) {
+    let &Query { ref broker, ref request, version, ref access, ref connection, has_waited, .. } = query;
+    let (listener, mut creations) = (&*connection.listener, Vec::new());
     let mut response = MetadataResponse {
         cluster_id: Some(broker.cluster.id.as_str().into()),
         // As in Kafka, any live broker is named here, since each one forwards requests to the controller.
@@ -108,7 +149,7 @@ fn respond(
     }
     // A missing list stands for all topics. In version 0 an empty one does too.
     let requested = request.topics.as_ref().filter(|topics| version > 0 || !topics.is_empty());
-    let view = View { broker, image, version, listener, access, creator };
+    let view = View { broker, image, version, listener, access, creator: (!has_waited).then_some(connection) };
     match requested {
         None => {
             let visible = image.topics().filter(|topic| access.is_topic_visible(&topic.name, Uuid::nil()));
@@ -129,7 +170,7 @@ fn respond(
             let mut seen = HashSet::new();
             for topic in topics.iter().filter(|topic| seen.insert(topic.name.as_deref())) {
                 response.topics.push(match &topic.name {
-                    Some(name) => view.by_name(name, may_create),
+                    Some(name) => view.by_name(name, may_create, &mut creations),
                     None => invalid(topic),
                 });
             }
@@ -153,7 +194,7 @@ fn respond(
     if (8..=10).contains(&version) && request.include_cluster_authorized_operations {
         response.cluster_authorized_operations = cluster_operations(access);
     }
-    response
+    (response, creations)
 }
 
 /// Clients of version 0 expect to find each replica among the brokers of the response (`KRaftMetadataCache`).
@@ -189,8 +230,8 @@ struct View<'a> {
     version: i16,
     listener: &'a str,
     access: &'a Access,
-    /// The client, for the topics that it creates automatically.
-    creator: &'a ConnectionContext,
+    /// The client, for the topics that it creates automatically. `None` if the request has already created them.
+    creator: Option<&'a ConnectionContext>,
 }
 
 impl View<'_> {
@@ -244,7 +285,7 @@ impl View<'_> {
         }
     }
 
-    fn by_name(&self, name: &str, may_create: bool) -> MetadataResponseTopic {
+    fn by_name(&self, name: &str, may_create: bool, creations: &mut Vec<AutoCreation>) -> MetadataResponseTopic {
         let unknown = MetadataResponseTopic { name: Some(name.into()), ..MetadataResponseTopic::default() };
         let refused = ErrorCode::TopicAuthorizationFailed.code();
         // Whether the topic exists is not revealed.
@@ -266,8 +307,11 @@ impl View<'_> {
         }
         // Internal topics are created by their coordinators, with special settings. As in Kafka, a collision with
         // another topic's name is only logged.
-        if may_create && !is_internal {
-            auto_create_topic(&self.broker.topic_creator, self.creator, name);
+        if may_create
+            && !is_internal
+            && let Some(creator) = self.creator
+        {
+            creations.extend(auto_create_topic(&self.broker.topic_creator, creator, name));
         }
         MetadataResponseTopic { error_code: ErrorCode::UnknownTopicOrPartition.code(), is_internal, ..unknown }
     }

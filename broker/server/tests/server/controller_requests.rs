@@ -12,6 +12,7 @@ use odradek_metadata::{
     ProducerIdBlock, RegisterBroker, RegisterBrokerError, StaleHeartbeat,
 };
 use odradek_model::{BrokerId, ClusterId, DirectoryId, TopicId};
+use odradek_net::StartedRequest;
 use odradek_peers::ControllerClientError;
 use odradek_peers::controller::{CommittedReply, ControllerError, ControllerStatus, NodeEvent};
 use odradek_security::quota::{EntityName, QuotaEntity, QuotaIndex, QuotaKey, QuotaValue};
@@ -23,8 +24,9 @@ use tokio::runtime::Handle;
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 
-use crate::support::publish;
+use crate::authorization::client;
 use crate::support::test_brokers::{TestBroker, connect};
+use crate::support::{decode, publish, start_from};
 
 fn leading(epoch: i64) -> ControllerStatus {
     ControllerStatus { epoch, is_controller: true, ..ControllerStatus::default() }
@@ -195,11 +197,29 @@ async fn the_controller_creates_missing_topics_automatically() {
         ..MetadataRequest::default()
     };
     let answer = connect(one.plain).await.call(request).await.unwrap();
-    assert_ne!(answer.topics[0].error_code, 0, "not there yet");
+    assert_ne!(answer.topics[0].error_code, 0, "this controller only pretends to create the topic");
     wait_until_async("the controller is asked", || !asked.lock().unwrap().is_empty()).await;
     let ControllerCommand::CreateTopics(command) = &asked.lock().unwrap()[0] else { panic!("another command") };
     let topic = &command.topics[0];
     assert_eq!((&*topic.name, topic.partitions, topic.replication_factor), ("orders", -1, -1));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_wait_for_new_topics_is_limited_in_time_and_for_each_client() {
+    let (one, mut two) = one_following_two(3).await;
+    let mut unanswered = Vec::new();
+    two.run_controller(leading(3), move |ask| unanswered.push(ask));
+    let topics = Some(vec![MetadataRequestTopic { name: Some("orders".into()), ..MetadataRequestTopic::default() }]);
+    let request = MetadataRequest { topics, ..MetadataRequest::default() };
+    let ask = |user| start_from(&one.broker, &request, 12, &client(user));
+    let is_waiting = |started: &StartedRequest| matches!(started, StartedRequest::Pending(_));
+    let flood: Vec<_> = std::iter::repeat_with(|| ask("flooder")).take(5000).take_while(is_waiting).collect();
+    assert!((100..2000).contains(&flood.len()), "{} requests wait", flood.len());
+    let waiting = ask("alice");
+    assert!(is_waiting(&waiting), "another account still has its allowance");
+    // The request to the controller has a longer timeout than this.
+    let outcome = tokio::time::timeout(Duration::from_secs(14), waiting.outcome()).await.unwrap();
+    assert_eq!(decode::<MetadataRequest>(outcome, 12).topics[0].error_code, ErrorCode::UnknownTopicOrPartition.code());
 }
 
 #[tokio::test(flavor = "multi_thread")]

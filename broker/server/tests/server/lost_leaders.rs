@@ -55,7 +55,8 @@ impl Survivor {
     fn ask(&self, topics: Option<&[&str]>) -> StartedRequest {
         let named = |name: &&str| MetadataRequestTopic { name: Some((*name).into()), ..Default::default() };
         let topics = topics.map(|names| names.iter().map(named).collect());
-        start(&self.cluster.broker, &MetadataRequest { topics, ..MetadataRequest::default() }, VERSION)
+        let request = MetadataRequest { topics, allow_auto_topic_creation: false, ..MetadataRequest::default() };
+        start(&self.cluster.broker, &request, VERSION)
     }
 
     /// The leader in a response that must not wait for an election, and whether it came soon.
