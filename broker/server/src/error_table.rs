@@ -229,6 +229,7 @@ pub(crate) fn produce_code(error: &ProduceError) -> ErrorCode {
         ProduceError::IncompleteBatch { .. }
         | ProduceError::MultipleBatches { .. }
         | ProduceError::UnsupportedMagic(_)
+        | ProduceError::InvalidMessageSet(_)
         | ProduceError::BaseOffset(_)
         | ProduceError::Count { .. }
         | ProduceError::Control
@@ -244,6 +245,7 @@ pub(crate) fn produce_code(error: &ProduceError) -> ErrorCode {
         }
         ProduceError::TooLarge { .. }
         | ProduceError::RecompressedTooLarge { .. }
+        | ProduceError::ConvertedTooLarge { .. }
         | ProduceError::DecompressedTooLarge { .. } => ErrorCode::MessageTooLarge,
         ProduceError::LargerThanSegment { .. } => ErrorCode::RecordListTooLarge,
         ProduceError::Corrupt(_) | ProduceError::Checksum { .. } => ErrorCode::CorruptMessage,

@@ -13,7 +13,7 @@ mod snappy;
 mod zstd;
 
 pub(crate) use self::output_buffer::OutputBuffer;
-pub(crate) use self::recompress::{RecompressError, recompress};
+pub(crate) use self::recompress::{Encoder, RecompressError, recompress};
 
 use std::cell::Cell;
 
@@ -106,7 +106,7 @@ impl DecompressorState {
             Compression::None => CodecState::Stored { input },
             Compression::Gzip => CodecState::Gzip(gzip::Gzip::new(&mut self.gzip, input)?),
             Compression::Snappy => CodecState::Snappy(snappy::Snappy::new(&mut self.snappy, input)),
-            Compression::Lz4 => CodecState::Lz4(lz4::Lz4::new(input)?),
+            Compression::Lz4 => CodecState::Lz4(lz4::Lz4::new(input, true)?),
             Compression::Zstd => CodecState::Zstd(zstd::Zstd::new(&mut self.zstd, input)?),
         };
         Ok(Decompressor { kind, produced: 0, limit })
@@ -135,7 +135,13 @@ enum CodecState<'s, 'i> {
     Zstd(zstd::Zstd<'s, 'i>),
 }
 
-impl Decompressor<'_, '_> {
+impl<'i> Decompressor<'_, 'i> {
+    /// Starts decompressing LZ4 in a message of format 0. Kafka's clients computed the checksum of its frame header over the wrong
+    /// bytes, and other clients computed it correctly, so it is ignored (KIP-57).
+    pub(crate) fn lz4_of_format_0(input: &'i [u8], limit: usize) -> Result<Self, DecompressError> {
+        Ok(Self { kind: CodecState::Lz4(lz4::Lz4::new(input, false)?), produced: 0, limit })
+    }
+
     /// Appends some output to the buffer; returns false at the end. Codecs get the remaining limit, so that they
     /// can reject a block by its declared size. The total is checked here.
     pub(crate) fn fill(&mut self, buffer: &mut OutputBuffer) -> Result<bool, DecompressError> {

@@ -16,6 +16,7 @@
 //! recompressed if its codec differs from `compression.type`, but not if only the compression level differs. Must not
 //! depend on the log or on producer state.
 
+mod legacy;
 mod scan;
 
 use std::fmt::Write as _;
@@ -37,6 +38,8 @@ const LENGTH_MIN_ANY_MAGIC: i32 = 14;
 /// Limit of the record errors in a response. 100 errors of about 150 bytes keep it below 16 KiB, even for a 1-MiB
 /// batch of 150,000 records. Kafka has no limit.
 const MAX_RECORD_ERRORS: usize = 100;
+/// First version of Produce that cannot contain message sets in format 0 or 1 (KIP-98).
+const BATCHES_ONLY_PRODUCE_VERSION: i16 = 3;
 /// First version of Produce that supports zstd (KIP-110).
 const ZSTD_PRODUCE_VERSION: i16 = 7;
 /// First version of Produce of clients whose transactions have an epoch each (KIP-890).
@@ -110,9 +113,12 @@ pub enum ProduceError {
         /// Bytes after the first batch.
         surplus: usize,
     },
-    /// INVALID_RECORD (87): message formats 0 and 1 were removed in 4.0 (KIP-724).
+    /// INVALID_RECORD (87): only Produce 0 to 2 may contain message formats 0 and 1.
     #[error("unsupported magic {0}, expected 2")]
     UnsupportedMagic(i8),
+    /// INVALID_RECORD (87): a message set in format 0 or 1 has an invalid structure.
+    #[error("invalid message set: {0}")]
+    InvalidMessageSet(&'static str),
     /// UNSUPPORTED_COMPRESSION_TYPE (76): zstd needs Produce version 7.
     #[error("zstd needs Produce version 7 or higher, the request has version {0}")]
     ZstdNotSupported(i16),
@@ -133,6 +139,12 @@ pub enum ProduceError {
     /// MESSAGE_TOO_LARGE (10).
     #[error("record batch exceeds max.message.bytes, {max}, with the topic's compression.type")]
     RecompressedTooLarge {
+        /// Limit.
+        max: u32,
+    },
+    /// MESSAGE_TOO_LARGE (10).
+    #[error("the message set exceeds max.message.bytes, {max}, as a record batch")]
+    ConvertedTooLarge {
         /// Limit.
         max: u32,
     },
@@ -325,7 +337,7 @@ impl ValidatedBatch {
 
 /// Validates the batch that a client sent for one partition. Timestamps are compared with `now_ms`. Does not copy
 /// the batch, and allocates nothing per record: compressed batches are decompressed in steps into a buffer that
-/// each thread reuses.
+/// each thread reuses. With Produce 0 to 2, a message set in format 0 or 1 is first converted to a batch.
 ///
 /// Adds the size of the records without compression to `scanned_bytes`, as far as it has read them, also after an error.
 ///
@@ -346,6 +358,21 @@ pub fn validate_produced(
 /// # Errors
 /// Fails in the same cases as [`validate_produced`], and if a record violates `schemas`.
 pub fn validate_with_schemas(
+    batch: &Bytes,
+    rules: &ProduceRules,
+    schemas: Option<&SchemaRules<'_>>,
+    now_ms: Timestamp,
+    scanned_bytes: &mut u64,
+) -> Result<ValidatedBatch, ProduceError> {
+    if rules.produce_version < BATCHES_ONLY_PRODUCE_VERSION && legacy::is_message_set(batch) {
+        let converted = legacy::convert(batch, rules, now_ms, scanned_bytes)?;
+        // The conversion has counted the records, which are smaller than their messages.
+        return validate_batch(&converted, rules, schemas, now_ms, &mut 0);
+    }
+    validate_batch(batch, rules, schemas, now_ms, scanned_bytes)
+}
+
+fn validate_batch(
     batch: &Bytes,
     rules: &ProduceRules,
     schemas: Option<&SchemaRules<'_>>,

@@ -14,6 +14,7 @@ mod edits;
 pub mod frames;
 pub mod group_journal;
 pub mod log_files;
+pub mod message_sets;
 pub mod metadata_log;
 pub mod proxy_state;
 pub mod proxy_writes;
@@ -32,12 +33,13 @@ use arbitrary::Unstructured;
 pub type Target = fn(&mut Unstructured<'_>) -> arbitrary::Result<()>;
 
 /// The targets, by the names of their programs and of their folders in `tests/fuzz/corpus`.
-pub const TARGETS: [(&str, Target); 16] = [
+pub const TARGETS: [(&str, Target); 17] = [
     ("batches", batches::check),
     ("client_metrics", client_metrics::check),
     ("frames", frames::check),
     ("group_journal", group_journal::check),
     ("log_files", log_files::check),
+    ("message_sets", message_sets::check),
     ("metadata_log", metadata_log::check),
     ("proxy_state", proxy_state::check),
     ("proxy_writes", proxy_writes::check),

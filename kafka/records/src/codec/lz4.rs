@@ -50,7 +50,7 @@ fn take_u32(input: &mut &[u8]) -> Result<u32, DecompressError> {
 }
 
 impl<'i> Lz4<'i> {
-    pub(super) fn new(mut input: &'i [u8]) -> Result<Self, DecompressError> {
+    pub(super) fn new(mut input: &'i [u8], verifies_header: bool) -> Result<Self, DecompressError> {
         if take_u32(&mut input)? != MAGIC {
             return Err(corrupt("missing frame header"));
         }
@@ -75,7 +75,7 @@ impl<'i> Lz4<'i> {
         }
         let hashed = &start[..start.len() - input.len()];
         let checksum = take(&mut input, 1)?[0];
-        if checksum != (XxHash32::oneshot(0, hashed) >> 8) as u8 {
+        if verifies_header && checksum != (XxHash32::oneshot(0, hashed) >> 8) as u8 {
             return Err(corrupt("wrong frame header checksum"));
         }
         let trailer_bytes = if flags & FLAG_CONTENT_CHECKSUM == 0 { 0 } else { size_of::<u32>() };

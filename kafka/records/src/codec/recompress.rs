@@ -29,10 +29,9 @@ pub(crate) fn recompress(
     compression: StoredCompression,
     limit: usize,
 ) -> Result<Vec<u8>, RecompressError> {
-    let output = LimitedOutput { bytes: Vec::new(), limit };
     // The only error of an encoder is that of its output.
     let too_large = |_: io::Error| RecompressError::TooLarge;
-    let mut encoder = Encoder::new(compression, size, output).map_err(too_large)?;
+    let mut encoder = Encoder::new(compression, size, limit).map_err(too_large)?;
     with_state(|state, buffer| {
         let limit = usize::try_from(size).unwrap_or(usize::MAX);
         let mut decompressor = state.start(from, input, limit).map_err(RecompressError::Decompress)?;
@@ -42,11 +41,11 @@ pub(crate) fn recompress(
         }
         Ok(())
     })?;
-    encoder.finish().map(|output| output.bytes).map_err(too_large)
+    encoder.finish().map_err(too_large)
 }
 
 /// Collects at most `limit` bytes, and fails then.
-struct LimitedOutput {
+pub(crate) struct LimitedOutput {
     bytes: Vec<u8>,
     limit: usize,
 }
@@ -65,8 +64,9 @@ impl Write for LimitedOutput {
     }
 }
 
+/// Compresses in steps. Its only error is that the output exceeds the limit.
 #[expect(clippy::large_enum_variant, reason = "there is one at a time, on the stack")]
-enum Encoder {
+pub(crate) enum Encoder {
     Stored(LimitedOutput),
     Gzip(flate2::write::GzEncoder<LimitedOutput>),
     Snappy(snappy::Encoder<LimitedOutput>),
@@ -75,7 +75,9 @@ enum Encoder {
 }
 
 impl Encoder {
-    fn new(compression: StoredCompression, size: u64, output: LimitedOutput) -> io::Result<Self> {
+    /// An encoder for `size` bytes, whose output has at most `limit` bytes.
+    pub(crate) fn new(compression: StoredCompression, size: u64, limit: usize) -> io::Result<Self> {
+        let output = LimitedOutput { bytes: Vec::new(), limit };
         Ok(match compression {
             StoredCompression::Producer => unreachable!("the producer's codec is kept"),
             StoredCompression::Uncompressed => Self::Stored(output),
@@ -90,7 +92,7 @@ impl Encoder {
         })
     }
 
-    fn write(&mut self, bytes: &[u8]) -> io::Result<()> {
+    pub(crate) fn write(&mut self, bytes: &[u8]) -> io::Result<()> {
         match self {
             Self::Stored(output) => output.write_all(bytes),
             Self::Gzip(encoder) => encoder.write_all(bytes),
@@ -100,13 +102,14 @@ impl Encoder {
         }
     }
 
-    fn finish(self) -> io::Result<LimitedOutput> {
-        match self {
+    pub(crate) fn finish(self) -> io::Result<Vec<u8>> {
+        let output = match self {
             Self::Stored(output) => Ok(output),
             Self::Gzip(encoder) => encoder.finish(),
             Self::Snappy(encoder) => encoder.finish(),
             Self::Lz4(encoder) => encoder.finish().map_err(io::Error::other),
             Self::Zstd(encoder) => encoder.finish(),
-        }
+        };
+        Ok(output?.bytes)
     }
 }

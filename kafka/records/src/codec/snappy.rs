@@ -76,7 +76,7 @@ impl<'s, 'i> Snappy<'s, 'i> {
 }
 
 /// Writes blocks in Xerial framing.
-pub(super) struct Encoder<W> {
+pub(crate) struct Encoder<W> {
     compressor: snap::raw::Encoder,
     /// The next block, below [`BLOCK_BYTES`].
     block: Vec<u8>,

@@ -46,7 +46,7 @@ pub(super) fn scan_compressed(
 ) -> Result<u64, ProduceError> {
     with_state(|state, buffer| {
         let decompressor = state.start(codec, payload, limit).map_err(|error| produce_error(error, limit))?;
-        let mut stream = Stream { decompressor, buffer, read: 0, error: None };
+        let mut stream = Stream::new(decompressor, buffer);
         let result = scan_stream(&mut stream, count, validator);
         *scanned_bytes += stream.read;
         // A codec error looks like truncated input to the scan, so it has precedence.
@@ -92,7 +92,7 @@ fn check_whole_record(record: &Record<'_>, validator: &mut RecordValidator<'_>) 
     });
 }
 
-fn produce_error(error: DecompressError, limit: usize) -> ProduceError {
+pub(super) fn produce_error(error: DecompressError, limit: usize) -> ProduceError {
     match error {
         DecompressError::TooLarge { .. } => ProduceError::DecompressedTooLarge { max: limit },
         error @ DecompressError::Corrupt { .. } => ProduceError::Decompress(error),
@@ -104,18 +104,22 @@ fn malformed(validator: &RecordValidator<'_>, error: MalformedRecord) -> Produce
 }
 
 /// Decompressed data.
-struct Stream<'s, 'i> {
+pub(super) struct Stream<'s, 'i> {
     decompressor: Decompressor<'s, 'i>,
-    buffer: &'s mut OutputBuffer,
+    pub(super) buffer: &'s mut OutputBuffer,
     /// Bytes consumed so far.
-    read: u64,
-    error: Option<DecompressError>,
+    pub(super) read: u64,
+    pub(super) error: Option<DecompressError>,
 }
 
-impl Stream<'_, '_> {
+impl<'s, 'i> Stream<'s, 'i> {
+    pub(super) fn new(decompressor: Decompressor<'s, 'i>, buffer: &'s mut OutputBuffer) -> Self {
+        Self { decompressor, buffer, read: 0, error: None }
+    }
+
     /// Decompresses until the buffer has `wanted` bytes; fewer only at the end, or after an error.
     #[inline]
-    fn ensure(&mut self, wanted: usize) {
+    pub(super) fn ensure(&mut self, wanted: usize) {
         while self.buffer.available() < wanted {
             if !self.decompress_more() {
                 return;
@@ -138,7 +142,7 @@ impl Stream<'_, '_> {
     }
 
     #[inline]
-    fn consume(&mut self, count: usize) {
+    pub(super) fn consume(&mut self, count: usize) {
         self.buffer.consume(count);
         self.read += count as u64;
     }

@@ -3,6 +3,7 @@
 
 mod codecs;
 mod format;
+mod legacy;
 mod produce;
 mod retain;
 mod schema_ids;
