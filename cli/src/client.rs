@@ -14,6 +14,7 @@ const EXAMPLES: &str = "\
 Examples:
   odradek client list
   odradek client list apache-kafka-java 2.8
+  odradek client list legacy
   odradek client list --slowest";
 
 /// List the connected clients, with their libraries and latencies.
@@ -35,7 +36,8 @@ enum Command {
     /// Odradek.
     #[command(after_help = EXAMPLES)]
     List {
-        /// Words that must all occur in a client's account, id, library, version or host.
+        /// Words that must all occur in a client's account, id, library, version or host. The word `legacy` also finds the
+        /// producers from before Kafka 0.11.
         words: Vec<String>,
         /// Sort by latency instead of by account: first the producers, then the consumers.
         #[arg(long)]
@@ -69,7 +71,7 @@ fn table(list: &ClientList) -> String {
             client.account.clone(),
             or_dash(Some(&client.client_id).filter(|id| !id.is_empty())),
             or_dash(client.library.as_ref()),
-            or_dash(client.version.as_ref()),
+            or_dash(client.version.as_deref().or(client.uses_legacy_produce.then_some("legacy"))),
             client.host.clone(),
             latency(client.figures.produce_latency_ms),
             latency(client.figures.fetch_latency_ms),

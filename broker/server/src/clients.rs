@@ -4,17 +4,20 @@
 //! - `connections` remembers each connection of a client, and `list` answers `odradek client list` from that.
 //! - `configuration` follows the subscriptions and the settings, and `standard_set` names the metrics that we ask for.
 //! - `pushes` handles the two requests of KIP-714, with the rules of `odradek-client-metrics`.
+//! - `legacy` admits the producers from before Kafka 0.11, and makes them visible.
 //! - `exporter` forwards the metrics to a collector.
 //!
 //! Without a subscription, this part only adds and removes one entry for each connection.
 mod configuration;
 mod connections;
 mod exporter;
+mod legacy;
 mod list;
 mod pushes;
 mod standard_set;
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use odradek_client_metrics::RateLimit;
 use odradek_metadata::{BrokerSettings, Image};
@@ -27,6 +30,7 @@ use parking_lot::Mutex;
 use self::configuration::Configuration;
 use self::connections::Connections;
 pub use self::exporter::Exporter;
+use self::legacy::LegacyProducers;
 pub(crate) use self::list::ClientQuery;
 use crate::audit::Audit;
 use crate::metrics::Metrics;
@@ -42,6 +46,7 @@ pub struct Clients {
     pub(crate) denials: LogRateLimiter,
     /// Lets one denial of each account through every minute, even if another account uses up `denials`.
     pub(crate) denied_accounts: LimitWarnings<()>,
+    legacy: LegacyProducers,
     configuration: Mutex<Arc<Configuration>>,
     rate: Mutex<RateLimit>,
     cluster_id: ClusterId,
@@ -64,6 +69,7 @@ impl Clients {
             connections: Connections::default(),
             denials: LogRateLimiter::default(),
             denied_accounts: LimitWarnings::default(),
+            legacy: LegacyProducers::new(settings.number(legacy::SETTING) != 0),
             configuration: Mutex::default(),
             rate: Mutex::default(),
             cluster_id: cluster_id.clone(),
@@ -75,6 +81,8 @@ impl Clients {
 
     /// Takes the subscriptions and the settings from a new image.
     pub(crate) fn configure(&self, image: &Image, broker: BrokerId) {
+        let accepts_legacy_produce = self.settings.current_number(image, broker, legacy::SETTING) != 0;
+        self.legacy.is_enabled.store(accepts_legacy_produce, Ordering::Relaxed);
         if let Some(changed) = self.configuration().updated(image, broker, &self.settings) {
             self.exporter.set_endpoint(&changed.endpoint);
             *self.configuration.lock() = Arc::new(changed);

@@ -398,7 +398,8 @@ impl Dispatcher {
                 let reply = ReplyTo { version: 0, ..ReplyTo::new(&header) };
                 return Err(reply.encode(response.into(), &self.broker.metrics));
             }
-            connection.set_refusal(refused_request::describe(&bytes));
+            let reason = refused_request::explain_version(header.key, header.version);
+            connection.set_refusal(format!("{}: {reason}", refused_request::describe(&bytes)));
             return Err(RequestOutcome::Close(CloseReason::UnknownRequest));
         }
         let received = Instant::now();

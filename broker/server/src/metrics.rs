@@ -116,6 +116,8 @@ pub struct Metrics {
     /// The label and the number of requests, by API key.
     pub(crate) requests: BTreeMap<i16, (&'static str, Counter)>,
     pub(crate) request_times: RequestTimes,
+    /// Requests with the versions 0 to 2 of Produce, by version.
+    pub(crate) legacy_produce_requests: [Counter; 3],
     labelled: Mutex<LabelledCounts>,
     /// Fetch sessions that were evicted from the cache.
     pub fetch_session_evictions: Counter,

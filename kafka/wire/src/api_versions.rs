@@ -12,17 +12,6 @@ pub fn advertised() -> impl Iterator<Item = ApiKey> {
     ApiKey::ALL.iter().copied().filter(|key| !NOT_ADVERTISED.contains(key))
 }
 
-/// Lowest advertised version.
-///
-/// Produce is advertised from version 0 although 0 to 2 are rejected, since librdkafka compresses only if it sees
-/// version 0 (KAFKA-18659, `ApiKeys`).
-fn advertised_from(key: ApiKey) -> i16 {
-    match key {
-        ApiKey::Produce => 0,
-        key => key.min_version(),
-    }
-}
-
 /// Whether brokers handle requests of this version. Others close the connection, except for ApiVersions: see
 /// [`unsupported_version_response`].
 pub fn is_supported(key: ApiKey, version: i16) -> bool {
@@ -47,5 +36,5 @@ pub fn unsupported_version_response() -> ApiVersionsResponse {
 }
 
 fn api_version(key: ApiKey) -> ApiVersion {
-    ApiVersion { api_key: key.code(), min_version: advertised_from(key), max_version: key.max_version() }
+    ApiVersion { api_key: key.code(), min_version: key.min_version(), max_version: key.max_version() }
 }

@@ -21,7 +21,7 @@ use crate::error_code::ErrorCode;
 use crate::frame::{self, FrameError, SIZE_LENGTH};
 use crate::header::{RequestHeader, ResponseHeader};
 use crate::message::Message as _;
-use crate::messages::{ApiKey, ApiVersionsRequest, ApiVersionsResponse, Request};
+use crate::messages::{ApiKey, ApiVersionsRequest, ApiVersionsResponse, FIRST_MODERN_PRODUCE_VERSION, Request};
 use crate::private::PeerRequest;
 use crate::text::Text;
 pub use stream::ClientStream;
@@ -201,7 +201,9 @@ impl Connection {
     pub fn version(&self, key: ApiKey) -> Option<i16> {
         let supported = self.versions.api_keys.iter().find(|api| api.api_key == key.code())?;
         let version = supported.max_version.min(key.max_version());
-        (version >= supported.min_version && version >= key.min_version()).then_some(version)
+        // Our clients write only record batches, which brokers with only the legacy versions cannot read.
+        let lowest = if key == ApiKey::Produce { FIRST_MODERN_PRODUCE_VERSION } else { key.min_version() };
+        (version >= supported.min_version && version >= lowest).then_some(version)
     }
 
     /// Sends a request in the highest common version, and returns the response. Does not check error codes in the

@@ -95,7 +95,10 @@ fn table(clients: &[ConnectedClient]) -> Html {
                 div.muted { (client.host) ", " (format::count(client.connections, "connection")) }
             },
             html! { bdi { (client.account) } },
-            library(client.library.as_deref(), client.version.as_deref()),
+            html! {
+                (library(client.library.as_deref(), client.version.as_deref()))
+                @if client.uses_legacy_produce { div { (link(&url("legacy", false), "legacy producer")) } }
+            },
             latency(figures.produce_latency_ms, figures.max_produce_latency_ms),
             latency(figures.fetch_latency_ms, figures.max_fetch_latency_ms),
             optional(figures.records_per_second.map(format::rate)),

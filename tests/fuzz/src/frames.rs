@@ -9,14 +9,14 @@ use odradek_wire::generate::Source;
 use odradek_wire::private::PrivateApiKey;
 use odradek_wire::{AnyRequest, AnyResponse, ApiKey, Decoder, EncodeError, Encoder, RequestHeader};
 
-use crate::api_keys::choose_api;
+use crate::api_keys::{choose_api, choose_version};
 use crate::edits::edit;
 
 /// The target.
 pub fn check(input: &mut Unstructured<'_>) -> Result<()> {
     let kind = input.int_in_range(0..=5)?;
     let key = choose_api(input)?;
-    let version = input.int_in_range(key.min_version()..=key.max_version())?;
+    let version = choose_version(input, key)?;
     let mut source = Source::new(input.arbitrary::<u16>()?.into());
     match kind {
         0 => request(rest(input)?),

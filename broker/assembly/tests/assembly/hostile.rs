@@ -71,7 +71,7 @@ async fn malformed_requests_close_their_connection_and_are_counted() {
     let reason = |name: &str| format!("odradek_connections_closed_total{{reason=\"{name}\"}}");
     assert_eq!(metric(http, &reason("bad_size")).await, sizes.len() as u64 + 2);
 
-    for (key, version) in [(999, 0), (-1, 0), (0, 2), (0, 99), (1, 3), (3, 14), (i16::MAX, i16::MAX)] {
+    for (key, version) in [(999, 0), (-1, 0), (0, -1), (0, 99), (1, 3), (3, 14), (i16::MAX, i16::MAX)] {
         assert!(answer_until_close(address, &frame(key, version, &[0; 8])).await.is_empty(), "key {key} v{version}");
     }
     assert_eq!(metric(http, &reason("unknown_request")).await, 7);

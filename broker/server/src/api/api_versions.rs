@@ -4,7 +4,9 @@
 use std::sync::Arc;
 
 use odradek_metadata::SUPPORTED_FEATURE_LEVEL;
-use odradek_wire::messages::{ApiVersionsRequest, ApiVersionsResponse, FinalizedFeatureKey, SupportedFeatureKey};
+use odradek_wire::messages::{
+    ApiVersionsRequest, ApiVersionsResponse, FIRST_MODERN_PRODUCE_VERSION, FinalizedFeatureKey, SupportedFeatureKey,
+};
 use odradek_wire::{ApiKey, ErrorCode, api_versions as table};
 
 use super::FEATURE_LEVEL;
@@ -30,12 +32,22 @@ pub(crate) fn handle(
     context: &RequestContext<'_>,
     request: ApiVersionsRequest,
 ) -> HandlerOutcome<ApiVersionsResponse> {
+    if context.version >= 3 {
+        context.connection.set_client_software(&request.client_software_name, &request.client_software_version);
+    }
     let image = broker.image();
     let mut response = table::response(|key| match key {
         // Clients call these APIs periodically as soon as they are advertised.
         ApiKey::GetTelemetrySubscriptions | ApiKey::PushTelemetry => broker.clients.wants_metrics(),
         _ => true,
     });
+    // librdkafka compresses only if it sees version 0 of Produce, although it uses the highest one (KAFKA-18659).
+    if !broker.clients.accepts_legacy_produce()
+        && !context.connection.is_librdkafka()
+        && let Some(produce) = response.api_keys.iter_mut().find(|api| api.api_key == ApiKey::Produce.code())
+    {
+        produce.min_version = FIRST_MODERN_PRODUCE_VERSION;
+    }
     if context.version >= 3 && image.feature_level() > 0 {
         let level = |level: u32| i16::try_from(level).unwrap_or(i16::MAX);
         response.supported_features = vec![SupportedFeatureKey {
@@ -76,9 +88,6 @@ pub(crate) fn handle(
         if code != ErrorCode::None {
             response = ApiVersionsResponse { error_code: code.code(), ..ApiVersionsResponse::default() };
         }
-    }
-    if context.version >= 3 {
-        context.connection.set_client_software(&request.client_software_name, &request.client_software_version);
     }
     if context.version >= 3 && !valid_software(&request) {
         response =

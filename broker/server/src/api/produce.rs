@@ -16,13 +16,15 @@ use odradek_records::ProduceError;
 use odradek_replication_tasks::{AppendFailure, DeferredWrite, PendingAppend, Replica};
 use odradek_security::acl::{Operation, ResourceType};
 use odradek_wire::messages::{
-    BatchIndexAndErrorMessage, PartitionProduceResponse, ProduceRequest, ProduceResponse, TopicProduceData,
-    TopicProduceResponse,
+    BatchIndexAndErrorMessage, FIRST_MODERN_PRODUCE_VERSION, PartitionProduceResponse, ProduceRequest, ProduceResponse,
+    TopicProduceData, TopicProduceResponse,
 };
 use odradek_wire::{ErrorCode, Text};
 use tokio::time::{Instant, timeout_at};
 
-use self::validation::{Interruption, ProducedBatch, Validation, has_transactional_records, names_a_partition_twice};
+use self::validation::{
+    COMPRESSION_FACTOR, Interruption, ProducedBatch, Validation, has_transactional_records, names_a_partition_twice,
+};
 use super::current_leader;
 use crate::authorization::{Access, Authorization, Authorize, refuse};
 use crate::broker::Broker;
@@ -147,7 +149,10 @@ pub(crate) fn handle(
     context: &RequestContext<'_>,
     request: ProduceRequest,
 ) -> HandlerOutcome<ProduceResponse> {
-    let request_error = if !matches!(request.acks, -1..=1) {
+    let is_legacy = context.version < FIRST_MODERN_PRODUCE_VERSION;
+    let request_error = if is_legacy && !broker.clients.admit_legacy_produce(context.connection, context.version) {
+        Some(ErrorCode::UnsupportedVersion)
+    } else if !matches!(request.acks, -1..=1) {
         Some(ErrorCode::InvalidRequiredAcks)
     } else if request.transactional_id.is_none() && has_transactional_records(&request) {
         Some(ErrorCode::TransactionalIdAuthorizationFailed)
@@ -228,6 +233,11 @@ fn append(validation: Validation, client: Producer, connection: &ConnectionConte
     let transactional_id = transactional_id.as_ref();
     let Producer { quota, request_bytes, acks, time } = client;
     connection.work.add(scanned_bytes.saturating_sub(request_bytes) + batches.len() as u64 * PARTITION_WORK_BYTES);
+    let is_legacy = version < FIRST_MODERN_PRODUCE_VERSION;
+    if is_legacy {
+        // Each batch was compressed again, with an encoder of its own.
+        connection.work.add((scanned_bytes + batches.len() as u64 * PARTITION_WORK_BYTES) * (COMPRESSION_FACTOR - 1));
+    }
     if let Some(quota) = quota {
         broker.client_quotas.record_produced(&quota, request_bytes.max(scanned_bytes));
     }
@@ -242,6 +252,9 @@ fn append(validation: Validation, client: Producer, connection: &ConnectionConte
         let mut partition_responses = Vec::with_capacity(topic.partition_data.len());
         let mut written: Option<(TopicName, usize)> = None;
         for (partition_at, (data, batch)) in topic.partition_data.iter().zip(batches.by_ref()).enumerate() {
+            if is_legacy && let Err(PartitionProduceResponse { error_code, error_message: Some(error), .. }) = &batch {
+                broker.clients.log_legacy_rejection(connection, &topic.name, *error_code, error);
+            }
             let mut permit = None;
             let batch = batch.and_then(|batch| {
                 if acks == Acks::All {
@@ -275,12 +288,8 @@ fn append(validation: Validation, client: Producer, connection: &ConnectionConte
         return without_response(has_failed, waiting);
     }
     let mut response = ProduceResponse { responses, ..ProduceResponse::default() };
-    // KIP-951.
-    let names_leaders = version >= 10;
     if waiting.is_empty() {
-        if names_leaders {
-            name_leaders(&broker, &connection.listener, &mut response);
-        }
+        adapt_to_version(&broker, &connection.listener, version, &mut response);
         response.throttle_time_ms = connection.throttle.time_ms();
         return HandlerOutcome::ready(response);
     }
@@ -306,9 +315,7 @@ fn append(validation: Validation, client: Producer, connection: &ConnectionConte
                 None => failed(appending.replica.index, ErrorCode::RequestTimedOut, None),
             };
         }
-        if names_leaders {
-            name_leaders(&broker, &listener, &mut response);
-        }
+        adapt_to_version(&broker, &listener, version, &mut response);
         response.throttle_time_ms = throttle.time_ms();
         PreparedResponse { waited: waiting_since.elapsed(), ..response.into() }
     })
@@ -331,6 +338,24 @@ fn without_response(has_failed: bool, waiting: Vec<Waiting>) -> HandlerOutcome<P
             }
             None
         }))
+    }
+}
+
+/// First version that knows `KAFKA_STORAGE_ERROR` (KIP-112).
+const KNOWS_STORAGE_ERROR: i16 = 4;
+/// First version whose response names the current leaders (KIP-951).
+const KNOWS_LEADERS: i16 = 10;
+
+/// Tells the client as much about a lost leader as its version can express.
+fn adapt_to_version(broker: &Broker, listener: &str, version: i16, response: &mut ProduceResponse) {
+    if version >= KNOWS_LEADERS {
+        name_leaders(broker, listener, response);
+    } else if version < KNOWS_STORAGE_ERROR {
+        // A client gives up after an unknown code, but looks for the new leader after this one.
+        let partitions = response.responses.iter_mut().flat_map(|topic| &mut topic.partition_responses);
+        for partition in partitions.filter(|partition| partition.error_code == ErrorCode::KafkaStorageError.code()) {
+            partition.error_code = ErrorCode::NotLeaderOrFollower.code();
+        }
     }
 }
 

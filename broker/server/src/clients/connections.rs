@@ -3,6 +3,7 @@
 //! takes less than 2 KB of the memory that a connection may have anyway.
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 
 use odradek_client_metrics::Session;
 use odradek_model::{MonotonicTime, Timestamp};
@@ -19,6 +20,8 @@ pub(super) struct Connection {
     /// Shares the principal and the software with the connection, which may set them later.
     pub(super) context: ConnectionContext,
     pub(super) since: Timestamp,
+    /// Whether the client has sent Produce in a version below 3.
+    pub(super) uses_legacy_produce: AtomicBool,
     pub(super) session: Mutex<Session>,
     /// The figures of the last push, and until when they count as current.
     pub(super) figures: Mutex<Option<(Vec<ClientFigure>, MonotonicTime)>>,
@@ -26,8 +29,13 @@ pub(super) struct Connection {
 
 impl Connections {
     pub(crate) fn add(&self, context: &ConnectionContext, since: Timestamp) {
-        let connection =
-            Connection { context: context.clone(), since, session: Mutex::default(), figures: Mutex::default() };
+        let connection = Connection {
+            context: context.clone(),
+            since,
+            uses_legacy_produce: AtomicBool::new(false),
+            session: Mutex::default(),
+            figures: Mutex::default(),
+        };
         self.0.lock().insert(context.end.id(), Arc::new(connection));
     }
 

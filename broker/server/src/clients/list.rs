@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 //! Lists the connected clients for DescribeCluster.
 use std::collections::BTreeMap;
+use std::sync::atomic::Ordering;
 
 use odradek_model::MonotonicTime;
 use odradek_net::{ConnectionContext, Flow, shortened_name};
@@ -15,6 +16,9 @@ use crate::report_limits::in_turns;
 const MAX_LISTED: usize = 5_000;
 /// Each word is searched for in each client. Further words are ignored.
 const MAX_SEARCH_WORDS: usize = 8;
+
+/// A search for this word also finds the clients that use a legacy version of Produce.
+const LEGACY_WORD: &str = "legacy";
 
 /// Which clients to list.
 #[derive(Debug)]
@@ -36,10 +40,11 @@ impl ClientQuery {
         !context.must_authenticate() && self.only.as_ref().is_none_or(|own| has_same_owner(own, context))
     }
 
-    fn finds(&self, identity: &Identity) -> bool {
+    fn finds(&self, identity: &Identity, connections: &[&Connection]) -> bool {
         self.words.is_empty() || {
             let text = identity.join(" ").to_lowercase();
-            self.words.iter().all(|word| text.contains(word.as_str()))
+            let is_legacy = uses_legacy_produce(connections);
+            self.words.iter().all(|word| text.contains(word.as_str()) || (is_legacy && word == LEGACY_WORD))
         }
     }
 }
@@ -68,7 +73,7 @@ impl Clients {
             clients.entry(identity(&connection.context)).or_default().push(connection);
         }
         // Each account gets its first place before any gets its second, so thousands of client ids hide no other account.
-        let found = clients.iter().filter(|(identity, _)| query.finds(identity));
+        let found = clients.iter().filter(|(identity, connections)| query.finds(identity, connections));
         let ranked = in_turns(found, |&(identity, _)| (&identity[0], 1));
         let (omitted, now) = (ranked.len().saturating_sub(query.limit), self.clock.monotonic());
         let listed =
@@ -81,6 +86,10 @@ impl Clients {
             listed: listed.collect(),
         }
     }
+}
+
+fn uses_legacy_produce(connections: &[&Connection]) -> bool {
+    connections.iter().any(|connection| connection.uses_legacy_produce.load(Ordering::Relaxed))
 }
 
 fn describe(identity: &Identity, connections: &[&Connection], now: MonotonicTime) -> BrokerClient {
@@ -97,6 +106,7 @@ fn describe(identity: &Identity, connections: &[&Connection], now: MonotonicTime
         host,
         connections: i32::try_from(connections.len()).unwrap_or(i32::MAX),
         connected_since: connections.iter().map(|connection| connection.since).min().unwrap_or_default(),
+        uses_legacy_produce: uses_legacy_produce(connections),
         figures,
     }
 }

@@ -82,6 +82,10 @@ pub(super) fn write(text: &mut Exposition, metrics: &Metrics, recent: &mut Recen
     for (name, counter) in metrics.requests.values() {
         requests.series(&[("request", name)], counter.get());
     }
+    let mut legacy = text.counter("odradek_legacy_produce_requests_total", "Produce requests with a version below 3");
+    for (version, counter) in ["0", "1", "2"].into_iter().zip(&metrics.legacy_produce_requests) {
+        legacy.series(&[("version", version)], counter.get());
+    }
     text.gauge("odradek_waiting_produces", "Produce requests that wait until their records are committed")
         .value(metrics.waiting_produces.get());
     text.gauge("odradek_waiting_fetches", "Fetch requests that wait for records").value(metrics.waiting_fetches.get());

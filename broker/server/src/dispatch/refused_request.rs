@@ -25,6 +25,21 @@ pub(super) fn describe(frame: &[u8]) -> String {
     text
 }
 
+/// Why the broker does not handle this version of an API.
+pub(super) fn explain_version(key: ApiKey, version: i16) -> String {
+    let supported = format!("the supported versions are {} to {}", key.min_version(), key.max_version());
+    if key == ApiKey::Fetch && version < key.min_version() {
+        format!(
+            "{supported}; this consumer needs a message format from before Kafka 0.11, and the broker does not convert \
+             records to it; upgrade the client, or raise its configured protocol version"
+        )
+    } else if version < key.min_version() {
+        format!("{supported}; upgrade the client, or raise its configured protocol version")
+    } else {
+        supported
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

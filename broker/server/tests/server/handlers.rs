@@ -56,7 +56,11 @@ async fn refused_requests_are_named_for_the_log() {
     let broker = Folder::new().broker(ManualClock::new());
     for (key, version, expected) in [
         (999_i16, 0_i16, "unknown API (999) version 0, client id \"old\""),
-        (1, 3, "Fetch (1) version 3, client id \"old\""),
+        (
+            1,
+            3,
+            "Fetch (1) version 3, client id \"old\": the supported versions are 4 to 18; this consumer needs a message format",
+        ),
         (3, 1, "Metadata (3) version 1, client id \"old\": "),
         (i16::MAX, 0, "unknown API (32767) version 0, client id \"old\""),
     ] {

@@ -27,6 +27,7 @@ mod joined_writes;
 mod journal;
 mod lagging_readers;
 mod large_responses;
+mod legacy_producers;
 mod load;
 mod loggers;
 mod lost_leaders;

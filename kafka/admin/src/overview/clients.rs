@@ -48,6 +48,8 @@ pub struct ConnectedClient {
     pub brokers: Vec<i32>,
     /// The start of the oldest connection, in milliseconds since 1970.
     pub connected_since: Timestamp,
+    /// Whether it has written with version 0, 1 or 2 of Produce, which Kafka 4 no longer accepts.
+    pub uses_legacy_produce: bool,
     /// What the client has recently reported.
     pub figures: ClientFigures,
 }
@@ -115,7 +117,8 @@ impl ClientFigures {
 }
 
 impl Survey<'_> {
-    /// The clients whose account, id, library, version and host together contain all words of `search`. Without the
+    /// The clients whose account, id, library, version and host together contain all words of `search`. The word
+    /// `legacy` also finds the clients that use a legacy version of Produce. Without the
     /// permission Describe on the cluster, brokers list only the clients of the caller's own account.
     ///
     /// # Errors
@@ -173,6 +176,7 @@ fn merge(entries: &[(i32, BrokerClient)]) -> Vec<ConnectedClient> {
         client.connections += i64::from(entry.connections);
         client.brokers.push(*broker);
         client.connected_since = client.connected_since.min(entry.connected_since);
+        client.uses_legacy_produce |= entry.uses_legacy_produce;
         for figure in &entry.figures {
             client.figures.add(figure);
         }

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 //! The broker settings other than `group.*`.
 
-use super::setting::{BrokerSetting, default_only, no_effect, obeyed};
+use super::setting::{BrokerSetting, default_only, for_all_brokers, no_effect, obeyed};
 use crate::SettingKind;
 
 /// The setting that cordons a broker (KIP-1066).
@@ -126,6 +126,12 @@ pub(super) const SETTINGS: &[BrokerSetting] = &[
         "Maximum bytes per second that leaders send to throttled replicas outside the ISR.",
     )
     .dynamic(),
+    for_all_brokers(obeyed(
+        "legacy.produce.enable",
+        SettingKind::Boolean,
+        "true",
+        "Whether brokers accept versions 0 to 2 of Produce, which clients from before Kafka 0.11 send. Not in Kafka.",
+    )),
     // Without a pause, the cleaner would occupy a core.
     obeyed(
         "log.cleaner.backoff.ms",

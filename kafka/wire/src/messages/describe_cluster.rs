@@ -100,6 +100,8 @@ pub struct BrokerClient {
     pub connections: i32,
     /// When the oldest connection sent its first request, in milliseconds since 1970.
     pub connected_since: i64,
+    /// Whether one of the connections has sent Produce in a version below 3.
+    pub uses_legacy_produce: bool,
     /// The highest value of each kind that one of the connections has recently pushed.
     pub figures: Vec<ClientFigure>,
 }

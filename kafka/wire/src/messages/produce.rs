@@ -8,12 +8,16 @@ use uuid::Uuid;
 use super::endpoints::{LeaderIdAndEpoch, NodeEndpoint};
 use crate::text::Text;
 
+/// The first version of Produce that Kafka 4 accepts (KIP-896). Lower versions are *legacy* versions, which usually contain
+/// message sets in format 0 or 1.
+pub const FIRST_MODERN_PRODUCE_VERSION: i16 = 3;
+
 /// Appends records to partitions. There is no response for `acks` 0.
 #[derive(Clone, Debug, PartialEq, Wire)]
-#[wire(versions = "3-13", flexible = "9+")]
+#[wire(versions = "0-13", flexible = "9+")]
 pub struct ProduceRequest {
     /// Transactional id, or null.
-    #[wire(nullable = "0+", default = None)]
+    #[wire(versions = "3+", nullable = "0+", default = None)]
     pub transactional_id: Option<Text>,
     /// -1: all in-sync replicas; 1: the leader; 0: none, and no response.
     pub acks: i16,
@@ -41,18 +45,19 @@ pub struct TopicProduceData {
 pub struct PartitionProduceData {
     /// Partition index.
     pub index: i32,
-    /// The record batch, unchanged. Must be exactly one.
+    /// The record batch, unchanged. Must be exactly one, or a message set in a legacy version.
     #[wire(nullable = "0+", records)]
     pub records: Option<Bytes>,
 }
 
 /// Results by partition.
 #[derive(Clone, Debug, PartialEq, Wire)]
-#[wire(versions = "3-13", flexible = "9+")]
+#[wire(versions = "0-13", flexible = "9+")]
 pub struct ProduceResponse {
     /// Results by topic.
     pub responses: Vec<TopicProduceResponse>,
     /// Time in milliseconds for which the client is throttled.
+    #[wire(versions = "1+", ignorable)]
     pub throttle_time_ms: i32,
     /// Endpoints of the leaders in `current_leader` (KIP-951).
     #[wire(versions = "10+", tag = 0, tagged = "10+")]
@@ -82,7 +87,7 @@ pub struct PartitionProduceResponse {
     /// Offset of the first appended record, or -1.
     pub base_offset: i64,
     /// Append time with `LogAppendTime`, otherwise -1.
-    #[wire(default = -1)]
+    #[wire(versions = "2+", default = -1, ignorable)]
     pub log_append_time_ms: i64,
     /// Log start offset, or -1.
     #[wire(versions = "5+", default = -1, ignorable)]

@@ -5,12 +5,14 @@
 #![allow(clippy::print_stdout, reason = "the list of what was compared is this test's report")]
 
 use std::io::{BufRead, BufReader, Write as _};
+use std::ops::RangeInclusive;
 use std::path::{Path, PathBuf};
 use std::process::{ChildStdin, ChildStdout, Command, Stdio};
 use std::sync::LazyLock;
 
-use crate::bodies::{Body, DIRECTIONS, from_hex, hex, versions};
+use crate::bodies::{Body, DIRECTIONS, from_hex, hex};
 use odradek_wire::generate::Source;
+use odradek_wire::messages::FIRST_MODERN_PRODUCE_VERSION;
 use odradek_wire::{ApiKey, Encoder, ErrorCode, RequestHeader, ResponseHeader, Text};
 use parking_lot::{Mutex, MutexGuard};
 
@@ -20,6 +22,12 @@ const VALUES: u64 = 25;
 /// Fields of unstable versions, which Kafka's `toString` prints and this crate does not support.
 const UNSTABLE_FIELDS: [&str; 2] =
     [", enable2Pc=false, keepPreparedTxn=false", ", ongoingTxnProducerId=-1, ongoingTxnProducerEpoch=-1"];
+
+/// The versions that Kafka 4 has too. Real clients check the legacy versions of Produce, in `tests/clients`.
+fn versions(key: ApiKey) -> RangeInclusive<i16> {
+    let first = if key == ApiKey::Produce { FIRST_MODERN_PRODUCE_VERSION } else { key.min_version() };
+    first..=key.max_version()
+}
 
 /// A JVM that runs `WirePeer.java`. It exits when this process closes its standard input.
 struct Peer {
@@ -100,7 +108,7 @@ fn compare_random_messages(direction: &str) {
             }
             covered += 1;
         }
-        let (first, last) = (key.min_version(), key.max_version());
+        let (first, last) = versions(key).into_inner();
         println!("{:>2} {} {direction}: {first} to {last}", key.code(), key.name());
     }
     println!("{covered} versions of {direction}s compared with kafka-clients, {VALUES} values each");
@@ -153,7 +161,7 @@ fn default_values_match_kafka() {
 fn versions_and_headers_match_kafka() {
     let mut peer = peer();
     for &key in ApiKey::ALL {
-        let expected = format!("{} {}", key.min_version(), key.max_version());
+        let expected = format!("{} {}", versions(key).start(), key.max_version());
         assert_eq!(peer.ask(&format!("versions {}", key.code())), expected, "{}", key.name());
         for version in versions(key) {
             let header =

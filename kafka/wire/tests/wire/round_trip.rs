@@ -199,8 +199,8 @@ fn api_versions_responses_match_kafka() {
     let response = api_versions::response(|_| true);
     let produce = response.api_keys.iter().find(|api| api.api_key == 0).expect("is advertised");
     assert_eq!((produce.min_version, produce.max_version), (0, 13));
-    assert!(!api_versions::is_supported(ApiKey::Produce, 2));
-    assert!(api_versions::is_supported(ApiKey::Produce, 3));
+    assert!(api_versions::is_supported(ApiKey::Produce, 0));
+    assert!(!api_versions::is_supported(ApiKey::Fetch, 3));
 
     let refusal = api_versions::unsupported_version_response();
     let segments = frame::encode_response(9, ApiKey::ApiVersions, 0, &refusal).expect("encodes");
@@ -224,8 +224,8 @@ fn an_unknown_api_key_is_an_error() {
     assert_eq!(RequestHeader::decode(&mut decoder), Err(DecodeError::UnknownApiKey { key: 99 }));
     let mut decoder = Decoder::new(Bytes::new());
     assert!(matches!(
-        AnyRequest::decode(&mut decoder, ApiKey::Produce, 2),
-        Err(DecodeError::UnsupportedVersion { message: "ProduceRequest", version: 2 })
+        AnyRequest::decode(&mut decoder, ApiKey::Fetch, 3),
+        Err(DecodeError::UnsupportedVersion { message: "FetchRequest", version: 3 })
     ));
 }
 

@@ -11,19 +11,19 @@ use bytes::Bytes;
 use odradek_model::{
     BROKER_SETTINGS, GROUP_SETTINGS, OFFSETS_TOPIC, TRANSACTIONS_TOPIC, TopicSettings, dynamic_broker_setting,
 };
-use odradek_records::{BatchBuilder, BatchOptions, Compression};
+use odradek_records::{BatchBuilder, BatchOptions, Compression, LegacyMessage};
 use odradek_wire::consumer_protocol::{self, AssignedPartitions, Assignment, Subscription};
 use odradek_wire::generate::{Source, Vocabulary};
 use odradek_wire::messages::{
     AddPartitionsToTxnTopic, AlterConfigsResource, AlterableConfig, ConsumerGroupHeartbeatRequest,
-    CreatableTopicConfig, GroupPartitions, JoinGroupRequestProtocol, PartitionProduceData, ProduceRequest,
-    ReplicaState, TopicProduceData,
+    CreatableTopicConfig, FIRST_MODERN_PRODUCE_VERSION, GroupPartitions, JoinGroupRequestProtocol,
+    PartitionProduceData, ProduceRequest, ReplicaState, TopicProduceData,
 };
 use odradek_wire::{AnyRequest, AnyResponse, ApiKey, Message, RequestEffect, Text};
 use uuid::Uuid;
 
 use super::streams::StreamsMembers;
-use crate::api_keys::choose_api;
+use crate::api_keys::{choose_api, choose_version};
 use crate::edits::{BOUNDARIES, edit, short_bytes};
 
 /// The first two exist at the start. The first is also the group and the transactional id of plausible requests.
@@ -128,7 +128,7 @@ impl Session {
     pub(super) fn next_request(&mut self, input: &mut Unstructured<'_>) -> Result<(AnyRequest, i16)> {
         self.sequenced_topic = None;
         let key = if input.arbitrary()? { choose_api(input)? } else { *input.choose(&STATEFUL)? };
-        let version = input.int_in_range(key.min_version()..=key.max_version())?;
+        let version = choose_version(input, key)?;
         let vocabulary = self.vocabulary(input, key)?;
         let mut source = Source::with_vocabulary(input.arbitrary::<u16>()?.into(), Arc::new(vocabulary));
         let mut request = AnyRequest::generate(&mut source, key, version);
@@ -172,7 +172,7 @@ impl Session {
     fn make_plausible(&mut self, input: &mut Unstructured<'_>, request: &mut AnyRequest, version: i16) -> Result<()> {
         let (name, (member_id, generation), (id, epoch)) = (Text::from(TOPICS[0]), self.member.clone(), self.producer);
         match request {
-            AnyRequest::Produce(produce) => *produce = self.produce(input)?,
+            AnyRequest::Produce(produce) => *produce = self.produce(input, version)?,
             AnyRequest::Fetch(fetch) => (fetch.replica_id, fetch.replica_state) = (-1, ReplicaState::default()),
             AnyRequest::CreateTopics(create) => {
                 for topic in &mut create.topics {
@@ -263,7 +263,7 @@ impl Session {
         Ok(())
     }
 
-    fn produce(&mut self, input: &mut Unstructured<'_>) -> Result<ProduceRequest> {
+    fn produce(&mut self, input: &mut Unstructured<'_>, version: i16) -> Result<ProduceRequest> {
         let topic = input.int_in_range(0..=1)?;
         let compression = Compression::from_id(input.int_in_range(0..=4)?).expect("Kafka has five codecs");
         let plain = BatchOptions { compression, ..BatchOptions::default() };
@@ -272,20 +272,24 @@ impl Session {
         let idempotent =
             BatchOptions { producer_id: self.producer.0, producer_epoch: self.producer.1, base_sequence, ..plain };
         let options = *input.choose(&[BatchOptions { transactional: true, ..idempotent }, idempotent, plain])?;
+        let is_legacy = version < FIRST_MODERN_PRODUCE_VERSION;
+        let options = if is_legacy { plain } else { options };
         self.sequenced_topic = (options.base_sequence == next).then_some(topic);
         let now_ms = SystemTime::UNIX_EPOCH.elapsed().map_or(0, |elapsed| elapsed.as_millis() as i64);
         let value = Some(short_bytes(input, 4)?).filter(|value| !value.is_empty());
-        let mut batch = BatchBuilder::new(options);
-        batch.append(
-            *input.choose(&[now_ms, now_ms, 0, -1, i64::MAX])?,
-            Some(&[input.int_in_range(0..=2)?]),
-            value,
-            &[],
-        );
+        let (timestamp, key) = (*input.choose(&[now_ms, now_ms, 0, -1, i64::MAX])?, [input.int_in_range(0..=2)?]);
+        let records = if is_legacy {
+            let message = LegacyMessage::new((version == 2).then_some(timestamp), Some(&key), value);
+            LegacyMessage::encode_set(&[message], compression).into()
+        } else {
+            let mut batch = BatchBuilder::new(options);
+            batch.append(timestamp, Some(&key), value, &[]);
+            batch.build()
+        };
         let topic_data = TopicProduceData {
             name: TOPICS[topic].into(),
             topic_id: self.known.ids[topic],
-            partition_data: vec![PartitionProduceData { index: 0, records: Some(batch.build()) }],
+            partition_data: vec![PartitionProduceData { index: 0, records: Some(records) }],
         };
         Ok(ProduceRequest {
             transactional_id: options.transactional.then(|| TOPICS[0].into()),

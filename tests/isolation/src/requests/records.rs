@@ -4,7 +4,7 @@
 use super::{Content, Element, public_partition, public_topic, short, sized};
 use crate::cluster::PUBLIC_PARTITIONS;
 use bytes::Bytes;
-use odradek_records::{BatchBuilder, BatchOptions, Compression};
+use odradek_records::{BatchBuilder, BatchOptions, Compression, LegacyMessage};
 use odradek_wire::Text;
 use odradek_wire::messages::{
     DeleteRecordsPartition, DeleteRecordsRequest, DeleteRecordsTopic, DescribeTopicPartitionsRequest, FetchPartition,
@@ -24,6 +24,15 @@ fn compressed_batch() -> Bytes {
     batch.build()
 }
 
+/// The message sets of one request decompress to this size. With gzip's ratio of a thousand, they just fit into a small frame.
+const CONVERTED_BYTES: usize = 48 << 20;
+
+/// One partition's message set in format 1, which the broker has to compress again, with its slowest codec.
+fn compressed_message_set() -> Bytes {
+    let value = vec![0; CONVERTED_BYTES / PUBLIC_PARTITIONS as usize];
+    LegacyMessage::encode_set(&[LegacyMessage::new(Some(1), None, Some(&value))], Compression::Gzip).into()
+}
+
 pub(super) fn produce() -> Vec<Content> {
     fn request(topic_data: Vec<TopicProduceData>) -> ProduceRequest {
         ProduceRequest { acks: 1, timeout_ms: 1000, topic_data, ..ProduceRequest::default() }
@@ -41,6 +50,11 @@ pub(super) fn produce() -> Vec<Content> {
             let records = Some(compressed_batch());
             let batches = (0..PUBLIC_PARTITIONS).map(|index| PartitionProduceData { index, records: records.clone() });
             request(vec![topic(public_topic(), batches.collect())])
+        }),
+        short("a compressed message set for each partition", 2, || {
+            let records = Some(compressed_message_set());
+            let sets = (0..PUBLIC_PARTITIONS).map(|index| PartitionProduceData { index, records: records.clone() });
+            request(vec![topic(public_topic(), sets.collect())])
         }),
         sized("partitions", 12, |space| {
             let batches = space.list(|element| PartitionProduceData { index: element.number as i32, records: None });

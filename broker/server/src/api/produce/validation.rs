@@ -13,7 +13,9 @@ use odradek_records::{
 };
 use odradek_replication_tasks::{AppendFailure, Replica, TopicReplicas};
 use odradek_wire::ErrorCode;
-use odradek_wire::messages::{PartitionProduceData, PartitionProduceResponse, ProduceRequest, TopicProduceData};
+use odradek_wire::messages::{
+    FIRST_MODERN_PRODUCE_VERSION, PartitionProduceData, PartitionProduceResponse, ProduceRequest, TopicProduceData,
+};
 
 use super::{append_failed, failed};
 use crate::broker::Broker;
@@ -22,8 +24,9 @@ use crate::error_table::replica_of;
 /// Bytes of records, without compression, that a thread that serves sockets validates for one request. That takes some 10
 /// ms, and nearly all producers send less: a batch has 1 MiB at most by default.
 const FIRST_PART: u64 = 16 << 20;
-/// If the topic has another codec, the records are also compressed, which takes about 16 times as long.
-const COMPRESSION_FACTOR: u64 = 16;
+/// If the topic has another codec, or a message set is converted, the records are also compressed, which takes about 16 times as
+/// long.
+pub(super) const COMPRESSION_FACTOR: u64 = 16;
 /// Maximum for a whole request, as a multiple of the largest batch.
 const BATCHES_OF_MAXIMUM_SIZE: u64 = 4;
 
@@ -66,7 +69,8 @@ impl Validation {
     /// Validates what takes some milliseconds.
     pub(super) fn validate_first_part(&mut self) -> Result<(), Interruption> {
         self.validate(|rules| {
-            let is_compressed_again = rules.compression != StoredCompression::Producer;
+            let is_compressed_again = rules.compression != StoredCompression::Producer
+                || rules.produce_version < FIRST_MODERN_PRODUCE_VERSION;
             if is_compressed_again { FIRST_PART / COMPRESSION_FACTOR } else { FIRST_PART }
         })
     }
