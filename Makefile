@@ -152,7 +152,7 @@ demo-down: ## Removes what KEEP=1 make demo left up, also when that was killed.
 ##@ Checks with Kafka's clients and tools
 
 .PHONY: check-clients
-check-clients: setup-clients ## 10,000 records with Java's console tools, kcat and librdkafka, each codec; older Java clients; franz-go, if there is Go.
+check-clients: setup-clients ## 10,000 records with Java's console tools, kcat and librdkafka, each codec; old clients and NestJS; franz-go and Sarama, if there is Go.
 	@tools/setup/install older-clients
 	tools/checks/run clients $(ARGS)
 

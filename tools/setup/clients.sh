@@ -6,7 +6,8 @@
 #
 # usage: tools/setup/clients.sh [--jars | --clients-jar | --connect-jars | --connect-plugins | --streams-jars |
 #                         --flink-jars | --spring-jars | --postgres | --python | --registry-jars | --registry-python |
-#                         --registry-node | --rest-proxy-python | --older-clients | --suite-jars | --tiered-plugin]
+#                         --registry-node | --rest-proxy-python | --older-clients | --legacy-clients | --older-python |
+#                         --older-node | --suite-jars | --tiered-plugin]
 #   (nothing)           install what is missing; says nothing when all is there
 #   --jars              print the folder of Apache Kafka's jars, whether they are there or not
 #   --clients-jar       print the path of the kafka-clients jar (ODRADEK_KAFKA_CLIENTS_JAR)
@@ -22,6 +23,9 @@
 #   --registry-node     print the folder node_modules with the clients of the schema registry
 #   --rest-proxy-python print the path of the Python that has the clients of the REST proxy
 #   --older-clients     print the folder that has a folder of jars for each older version of the Java client
+#   --legacy-clients    print the same for the versions of the Java client from before Kafka 2
+#   --older-python      print the path of the Python that has kafka-python
+#   --older-node        print the folder node_modules with kafka-node and NestJS
 #   --suite-jars        print the folder that has a folder of jars for each version of Apache Kafka's own tests
 #   --tiered-plugin     print the path of the jar with Apache Kafka's plugin LocalTieredStorage
 if [ "${BASH_SOURCE[0]}" = "$0" ]; then
@@ -42,9 +46,14 @@ jars_folder() {
 # The oldest Java client that Kafka 4 supports (KIP-896), the last one of each later major version, and one from the range that
 # fails on a feature whose lowest version is 0 (KAFKA-17011).
 older_client_versions=(2.1.1 2.8.2 3.4.1 3.9.1)
+# The last Java client with message format 0, with format 1, and with version 0 of SaslHandshake, and the last one of Kafka 1.
+legacy_client_versions=(0.9.0.1 0.10.2.2 0.11.0.3 1.1.1)
 
 clients_folder() { jars_folder kafka; }
 older_clients_folder() { echo "$cache/older-clients-$(key "${older_client_versions[*]}" "$setup/jars/kafka/pom.xml")"; }
+legacy_clients_folder() { echo "$cache/legacy-clients-$(key "${legacy_client_versions[*]}" "$setup/jars/legacy-client/pom.xml")"; }
+older_python_folder() { echo "$cache/python-$(key "" "$root/.python-version" "$setup/older-clients-requirements.txt")"; }
+older_node_folder() { echo "$cache/older-packages-$(key "" "$root/tests/clients/node/older/package-lock.json")"; }
 connect_folder() { jars_folder connect; }
 streams_folder() { jars_folder streams; }
 suite_folder() { jars_folder suite-newest suite-previous; }
@@ -104,10 +113,28 @@ fetch_older_clients() {
   mv "$1.new" "$1"
 }
 
+fetch_legacy_clients() {
+  local version
+  [ -d "$1" ] && return
+  maven_present
+  for version in "${legacy_client_versions[@]}"; do
+    step jars "downloading kafka-clients $version from Maven Central" mvn -B -f "$setup/jars/legacy-client/pom.xml" \
+      dependency:copy-dependencies -Dclient.version="$version" -DincludeScope=runtime -DoutputDirectory="$1.new/$version"
+  done
+  mv "$1.new" "$1"
+}
+
 install_older_clients() {
-  local jars
+  local jars legacy packages
   jars="$(older_clients_folder)"
+  legacy="$(legacy_clients_folder)"
+  packages="$(older_node_folder)"
+  python_present
+  node_present
   [ -d "$jars" ] || locked jars fetch_older_clients "$jars"
+  [ -d "$legacy" ] || locked jars fetch_legacy_clients "$legacy"
+  locked python fetch_python_packages "$(older_python_folder)" "kafka-python (about 3 MB)" "$setup/older-clients-requirements.txt"
+  [ -d "$packages" ] || locked older-packages fetch_npm_packages "$packages" "kafka-node and NestJS" "$root/tests/clients/node/older"
 }
 
 fetch_tiered_plugin() {
@@ -202,6 +229,9 @@ if [ "${BASH_SOURCE[0]}" = "$0" ]; then
   --jars) echo "$(clients_folder)/kafka" ;;
   --clients-jar) clients_jar ;;
   --older-clients) older_clients_folder ;;
+  --legacy-clients) legacy_clients_folder ;;
+  --older-python) echo "$(older_python_folder)/bin/python3" ;;
+  --older-node) echo "$(older_node_folder)/node_modules" ;;
   --connect-jars) echo "$(connect_folder)/connect" ;;
   --streams-jars) echo "$(streams_folder)/streams" ;;
   --suite-jars) suite_folder ;;

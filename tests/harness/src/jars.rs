@@ -59,6 +59,27 @@ pub fn older_client_classpaths() -> Result<Vec<(String, Vec<PathBuf>)>> {
     Ok(versions)
 }
 
+/// The jars of one version of Kafka's Java client from before Kafka 2, with the libraries for its codecs.
+pub fn legacy_client_classpath(version: &str) -> Result<Vec<PathBuf>> {
+    let folder = folder("--legacy-clients")?.join(version);
+    ensure!(folder.is_dir(), "{} is missing: run `tools/setup/install older-clients`", folder.display());
+    jars_in(&folder)
+}
+
+/// The Python that has the package kafka-python.
+pub fn older_python() -> Result<PathBuf> {
+    let python = folder("--older-python")?;
+    ensure!(python.is_file(), "{} is missing: run `tools/setup/install older-clients`", python.display());
+    Ok(python)
+}
+
+/// The folder `node_modules` with `kafka-node` and NestJS.
+pub fn older_node_modules() -> Result<PathBuf> {
+    let modules = folder("--older-node")?;
+    ensure!(modules.is_dir(), "{} is missing: run `tools/setup/install older-clients`", modules.display());
+    Ok(modules)
+}
+
 /// All jars of Kafka Connect's worker, its file connectors and MirrorMaker 2.
 pub fn connect_classpath() -> Result<Vec<PathBuf>> {
     classpath("--connect-jars")

@@ -15,6 +15,7 @@ mod franz_go;
 mod hand_over;
 mod kcat;
 mod kill;
+mod legacy_clients;
 mod native;
 mod numbered;
 mod older_java;
