@@ -128,6 +128,7 @@ pub(crate) async fn run(arguments: Arguments) -> anyhow::Result<ExitCode> {
     let options = Options {
         cluster_name: arguments.cluster.or_else(|| config.bootstrap.first().cloned()).unwrap_or_default(),
         public_urls: service.public_url.clone(),
+        base_path: odradek_console::BasePath::default(),
         allow_changes: arguments.allow_changes,
         no_records: arguments.no_records,
         masks: arguments.mask,

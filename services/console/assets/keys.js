@@ -27,7 +27,7 @@ function moveByRow(step) {
 
 function focusSearch() {
   const field = document.querySelector("input[type=search], [data-search]");
-  if (!field) return location.assign("/topics#search");
+  if (!field) return location.assign(`${document.querySelector(".brand").href}topics#search`);
   field.focus();
   field.select();
 }

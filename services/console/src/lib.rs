@@ -12,6 +12,7 @@
 
 mod assets;
 mod backup;
+mod base_path;
 mod brokers;
 mod change_log;
 mod changes;
@@ -48,6 +49,7 @@ mod traffic;
 mod urls;
 mod users;
 
+pub use base_path::BasePath;
 pub use change_log::CHANGE_LOG_TARGET;
 pub use login::{LoginOptions, OidcOptions};
 pub use options::Options;

@@ -7,6 +7,7 @@ use odradek_registry_client::Registry;
 use odradek_service::PublicUrl;
 use tokio::sync::watch;
 
+use crate::base_path::BasePath;
 use crate::platform::Platform;
 
 /// Options of a console. The default is the safest: it only reads, and only for loopback names.
@@ -16,6 +17,8 @@ pub struct Options {
     pub cluster_name: String,
     /// Addresses that browsers use besides loopback. Requests for any other host are refused.
     pub public_urls: Vec<PublicUrl>,
+    /// The path below which the pages are served.
+    pub base_path: BasePath,
     /// Whether visitors can change the cluster, as far as their account may.
     pub allow_changes: bool,
     /// Whether keys, values and headers of records are hidden.

@@ -1,12 +1,13 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Writes the bodies of responses: the document of a [`Page`], and a [`Problem`] as a page or as JSON.
+//! Writes the bodies of responses: the document of a [`Page`], and a [`Problem`] as a page or as JSON. Also adds the
+//! console's path to links and redirects.
 mod invisible;
 
 use std::sync::Arc;
 
 use axum::body::{Body, to_bytes};
 use axum::extract::{Request, State};
-use axum::http::header::{CONTENT_LENGTH, CONTENT_TYPE, COOKIE, SET_COOKIE};
+use axum::http::header::{CONTENT_LENGTH, CONTENT_TYPE, COOKIE, LOCATION, SET_COOKIE};
 use axum::http::{HeaderMap, HeaderValue, Method, StatusCode};
 use axum::middleware::Next;
 use axum::response::Response;
@@ -63,10 +64,17 @@ pub(crate) async fn render(
     let key = cookie(request.headers(), CONFIRMATION_COOKIE).filter(|_| !is_refresh).map(str::to_owned);
 
     let (mut head, body) = next.run(request).await.into_parts();
+    let path = &console.options().base_path;
+    if let Some(location) = head.headers.get_mut(LOCATION).filter(|location| location.as_bytes().starts_with(b"/"))
+        && let Ok(whole) = HeaderValue::from_bytes(&[path.to_string().as_bytes(), location.as_bytes()].concat())
+    {
+        *location = whole;
+    }
     if let Some(Confirmation { content, .. }) = head.extensions.remove()
         && let Some(key) = waiting.insert(head.extensions.get::<Account>().map(|account| account.0.clone()), content)
         && let Ok(cookie) =
-            format!("{CONFIRMATION_COOKIE}={key}; Path=/; Max-Age=60; HttpOnly; SameSite=Strict").parse()
+            format!("{CONFIRMATION_COOKIE}={key}; Path={}; Max-Age=60; HttpOnly; SameSite=Strict", path.cookie_path())
+                .parse()
     {
         head.headers.append(SET_COOKIE, cookie);
     }
@@ -87,7 +95,8 @@ pub(crate) async fn render(
             let page = content.unwrap_or_else(|problem| problem_page(&problem, is_get));
             let account = head.extensions.remove().map(|Account(name)| name);
             let viewer = Viewer { theme, account, confirmation: key.and_then(|key| waiting.take(&key)) };
-            ("text/html; charset=utf-8", invisible::mark(page.render(console.options(), &viewer).into_string()))
+            let document = path.add_to_links(page.render(console.options(), &viewer).into_string());
+            ("text/html; charset=utf-8", invisible::mark(document))
         }
     };
     head.headers.insert(CONTENT_TYPE, HeaderValue::from_static(media_type));

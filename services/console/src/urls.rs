@@ -1,5 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
 //! URLs of the pages. Names are untrusted text, so each is percent-encoded.
+//!
+//! Write each URL of the console as if the console were at the root, such as `/topics`. `render` adds the path below
+//! which it is served to redirects, and to the attributes that `base_path` lists. A script must take its URLs from such
+//! an attribute, and never build one that begins with a slash.
 use std::fmt::{Display, Write as _};
 
 pub(crate) const AUDIT: &str = "/audit";
