@@ -21,7 +21,7 @@ use crate::connection::{ClusterOptions, Files, RELOAD_INTERVAL};
 use crate::output::{self, UsageError};
 
 // Each command has `--listen` itself, with its own default.
-#[derive(Debug, Args)]
+#[derive(Clone, Debug, Args)]
 pub(crate) struct ServiceOptions {
     /// An address that callers use besides localhost, such as that of a proxy; may be repeated.
     #[arg(long, value_name = "URL")]
@@ -57,9 +57,17 @@ impl ServiceOptions {
             let problem = "--login needs a listener with SASL; name its settings with --command-config";
             return Err(UsageError(problem.to_owned()).into());
         }
-        // A proxy makes a loopback address reachable for other machines.
-        let is_shared = !listen.ip().is_loopback() || self.public_url.iter().any(|url| !url.is_loopback());
-        Ok(self.login || (is_shared && config.sasl.is_some() && !self.allow_anonymous))
+        Ok(self.login || (self.is_shared(listen) && config.sasl.is_some() && !self.allow_anonymous))
+    }
+
+    /// Whether other machines can reach the service. A proxy makes a loopback address reachable for them.
+    pub(crate) fn is_shared(&self, listen: SocketAddr) -> bool {
+        !listen.ip().is_loopback() || self.public_url.iter().any(|url| !url.is_loopback())
+    }
+
+    /// These options with the values of `--login` and `--allow-anonymous` for one of several clusters.
+    pub(crate) fn with_login(&self, login: bool, allow_anonymous: bool) -> Self {
+        Self { login, allow_anonymous, ..self.clone() }
     }
 
     /// Binds the ports, and follows the files of the certificate. Needs a runtime.

@@ -8,7 +8,7 @@ use anyhow::{Result, anyhow};
 use clap::Args;
 use futures::future::BoxFuture;
 use odradek_client::ClientConfig;
-use odradek_console::{ClusterStatus, LoginOptions, Options, Owners, Platform};
+use odradek_console::{Cluster, ClusterStatus, LoginOptions, Options, Owners, Platform, Site};
 use odradek_service::{Endpoints, Server};
 use tokio::sync::watch;
 
@@ -80,7 +80,8 @@ impl Console {
         let url = format!("http://localhost:{}", bound.address().port());
         let sockets = bound.0.into_iter().map(|(_, socket)| socket).collect();
         let login = has_login.then_some(LoginOptions { oidc: None });
-        let server = odradek_console::start(Endpoints::plain(sockets), options, watch::channel(config).1, login)?;
+        let cluster = Cluster { options, config: watch::channel(config).1, login };
+        let server = odradek_console::start(Endpoints::plain(sockets), Site::default(), cluster)?;
         Ok(Self { server, url, has_login })
     }
 }

@@ -65,7 +65,7 @@ impl FromStr for PublicUrl {
         let authority = uri.authority().filter(|found| !found.host().is_empty() && !found.as_str().contains('@'));
         let authority = authority.ok_or_else(expected)?.as_str().to_ascii_lowercase();
         if uri.path() != "/" || uri.query().is_some() {
-            return Err("the service needs a host of its own; remove the path".to_owned());
+            return Err("remove the path; only the console can be served below one, with --base-path".to_owned());
         }
         let authority = authority.strip_suffix(default_port(is_https)).unwrap_or(&authority).to_owned();
         Ok(Self { is_https, authority })

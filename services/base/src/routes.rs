@@ -23,13 +23,20 @@ pub use openapi::{Api, Operation};
 pub struct RouteTable<S> {
     router: Router<S>,
     api: Api,
+    base_path: String,
     operations: Vec<Operation>,
 }
 
 impl<S: Clone + Send + Sync + 'static> RouteTable<S> {
     /// A table without routes.
     pub fn new(api: Api) -> Self {
-        Self { router: Router::new(), api, operations: Vec::new() }
+        Self { router: Router::new(), api, base_path: String::new(), operations: Vec::new() }
+    }
+
+    /// Tells the document that the router is nested below a path such as `/kafka`. The routes do not change.
+    #[must_use]
+    pub fn below(self, base_path: String) -> Self {
+        Self { base_path, ..self }
     }
 
     /// Serves an operation of the API, and adds it to the document.
@@ -61,7 +68,7 @@ impl<S: Clone + Send + Sync + 'static> RouteTable<S> {
             for operation in self.operations {
                 document.add(operation);
             }
-            Bytes::from(document.finish().to_string())
+            Bytes::from(document.finish(&self.base_path).to_string())
         }));
         let serve = move || std::future::ready(([(CONTENT_TYPE, "application/json")], Bytes::clone(&document)));
         self.router.route(&path, named(&path, get(serve)))

@@ -67,7 +67,7 @@ byId("theme").addEventListener("click", (event) => {
   const order = matchMedia("(prefers-color-scheme: dark)").matches ? ["light", "dark"] : ["dark", "light"];
   const theme = order[order.indexOf(root.dataset.theme) + 1] ?? "system";
   root.dataset.theme = theme;
-  document.cookie = `odradek-theme=${theme}; Path=/; Max-Age=31536000; SameSite=Lax`;
+  document.cookie = `odradek-theme=${theme}; Path=${event.target.dataset.cookiePath}; Max-Age=31536000; SameSite=Lax`;
   event.target.textContent = `Theme: ${theme}`;
 });
 

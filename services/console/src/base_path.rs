@@ -25,12 +25,18 @@ impl BasePath {
         self.0.is_empty()
     }
 
+    /// The path below this one. `segment` must pass [`is_segment`].
+    pub(crate) fn join(&self, segment: &str) -> Self {
+        Self(format!("{self}/{segment}"))
+    }
+
     /// The attribute `Path` of a cookie that is only for these pages.
     pub(crate) fn cookie_path(&self) -> &str {
         if self.is_root() { "/" } else { &self.0 }
     }
 
-    /// Adds this path to each URL in a document that begins with a slash.
+    /// Adds this path to each URL in a document that begins with a slash, except for a link that is written as
+    /// `a data-absolute href=…`.
     ///
     /// `html` comes from maud, which escapes quotation marks in text and in values. So `="/` always begins the value of
     /// an attribute, and text from the cluster is never changed.
@@ -50,7 +56,8 @@ impl BasePath {
 }
 
 fn ends_with_url_attribute(html: &str) -> bool {
-    html.rsplit_once(' ').is_some_and(|(_, name)| URL_ATTRIBUTES.contains(&name))
+    html.rsplit_once(' ')
+        .is_some_and(|(before, name)| URL_ATTRIBUTES.contains(&name) && !before.ends_with("<a data-absolute"))
 }
 
 impl FromStr for BasePath {
@@ -69,7 +76,7 @@ impl FromStr for BasePath {
 }
 
 /// Whether `text` can stand between two slashes.
-fn is_segment(text: &str) -> bool {
+pub(crate) fn is_segment(text: &str) -> bool {
     text.starts_with(|first: char| first.is_ascii_alphanumeric())
         && text.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"._-".contains(&byte))
 }
@@ -108,7 +115,7 @@ mod tests {
                     input value="/topics";
                     textarea { (record) }
                 }
-                a href="#main" {} a href="" {} a href="https://id.test/" {}
+                a href="#main" {} a href="" {} a href="https://id.test/" {} a data-absolute href="/other/" {}
             }
         };
         let path: BasePath = "/kafka".parse().unwrap();

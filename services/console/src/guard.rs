@@ -39,8 +39,8 @@ pub(crate) async fn add_headers(mut response: Response) -> Response {
 
 /// Refuses requests for a name that is not the console's. By DNS rebinding, an attacker's name can lead to this address,
 /// and the attacker's page can read the response. So that response is plain text without anything about the cluster.
-pub(crate) async fn check_host(State(console): State<Console>, request: Request, next: Next) -> Response {
-    if console.guard().is_own_host(text(request.headers(), HOST.as_str()).unwrap_or_default()) {
+pub(crate) async fn check_host(State(guard): State<Guard>, request: Request, next: Next) -> Response {
+    if guard.is_own_host(text(request.headers(), HOST.as_str()).unwrap_or_default()) {
         return next.run(request).await;
     }
     let detail = "This console does not serve the host of this address. Open it as localhost, or name the address with \

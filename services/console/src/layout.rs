@@ -5,7 +5,8 @@ use axum::response::{IntoResponse, Response};
 use maud::{DOCTYPE, Html, html};
 
 use crate::options::Options;
-use crate::{assets, urls};
+use crate::site::Place;
+use crate::{assets, cluster_list, urls};
 
 /// An entry of the navigation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -144,7 +145,7 @@ impl Page {
     }
 
     /// The whole document.
-    pub(crate) fn render(&self, options: &Options, viewer: &Viewer) -> Html {
+    pub(crate) fn render(&self, options: &Options, place: &Place, viewer: &Viewer) -> Html {
         let tab = self.topic.as_ref().map_or_default(|(_, tab)| format!("{tab:?} · "));
         html! {
             (DOCTYPE)
@@ -152,7 +153,7 @@ impl Page {
                 head {
                     meta charset="utf-8";
                     meta name="viewport" content="width=device-width, initial-scale=1";
-                    title { (self.title) " · " (tab) "Odradek" }
+                    title { (self.title) " · " (tab) @if let Some(name) = &place.name { (name) " · " } "Odradek" }
                     link rel="icon" href=(assets::url("icon.svg"));
                     link rel="stylesheet" href=(assets::url("console.css"));
                     @for name in ["keys.js", "times.js", "parts.js", "charts.js"].iter().chain(&self.scripts) {
@@ -161,7 +162,7 @@ impl Page {
                     (self.head)
                 }
                 body.topic[self.topic.is_some()] {
-                    (self.header(options, viewer))
+                    (self.header(options, place, viewer))
                     main #main.stack.narrow[self.section == Section::Login] tabindex="-1" {
                         (self.heading(options))
                         @if let Some(confirmation) = &viewer.confirmation {
@@ -176,7 +177,7 @@ impl Page {
         }
     }
 
-    fn header(&self, options: &Options, viewer: &Viewer) -> Html {
+    fn header(&self, options: &Options, place: &Place, viewer: &Viewer) -> Html {
         html! {
             header.top {
                 a.skip href="#main" { "Skip to the content" }
@@ -191,7 +192,7 @@ impl Page {
                     }
                 }
                 div.about {
-                    span title="Cluster" { (options.cluster_name) }
+                    (cluster_list::menu(place, &options.cluster_name))
                     @if !options.allow_changes { span.badge { "read-only" } }
                     @if let Some(account) = &viewer.account {
                         strong title="Account" { bdi { (account) } }
@@ -199,7 +200,9 @@ impl Page {
                     }
                 }
                 div.actions.scripted {
-                    button #theme.small type="button" { "Theme: " (viewer.theme.unwrap_or("system")) }
+                    button #theme.small type="button" data-cookie-path=(place.site.base_path.cookie_path()) {
+                        "Theme: " (viewer.theme.unwrap_or("system"))
+                    }
                     button #show-keys.small type="button" { "Shortcuts" }
                 }
             }

@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The web console: HTML pages and a JSON API for one Kafka-compatible cluster. `odradek console` and `odradek dev` run
-//! it by calling [`start`], which is the place to start reading.
+//! The web console: HTML pages and a JSON API for a Kafka-compatible cluster. `odradek console` and `odradek dev` run
+//! it by calling [`start`], which is the place to start reading. [`start_several`] serves several clusters, each below
+//! a path of its own and with its own state, so that no other module has to tell clusters apart.
 //!
 //! A request first passes `guard`, which checks its host and origin, and then `login`. It reaches a handler in one of
 //! the modules that `register` lists. The handler calls `odradek-admin` with a Kafka client that uses the visitor's
@@ -18,6 +19,7 @@ mod change_log;
 mod changes;
 mod chart;
 mod clients;
+mod cluster_list;
 mod confirmation;
 mod connectors;
 mod format;
@@ -42,6 +44,7 @@ mod schemas;
 mod server;
 mod session;
 mod settings;
+mod site;
 mod state;
 mod topic_summary;
 mod topics;
@@ -56,7 +59,8 @@ pub use options::Options;
 pub use platform::{
     Balancing, BalancingMove, ClusterStatus, Condition, ConnectorSummary, ConnectorTask, Owner, Owners, Platform,
 };
-pub use server::start;
+pub use server::{Cluster, start, start_several};
+pub use site::{Site, check_cluster_names};
 
 /// Adds the pages and operations of all modules.
 fn register(routes: &mut routes::Routes) {

@@ -58,7 +58,7 @@ impl Login {
         let sessions = Sessions::new(SERVICE, cluster, console.memory().clone())
             .keep_passwords(console.options().shares_login_with_registry());
         let Some(options) = options else { return Self(Mode::Anonymous(sessions.anonymous())) };
-        Self(Mode::Required(Arc::new(Accounts::start(sessions, options.oidc))))
+        Self(Mode::Required(Arc::new(Accounts::start(sessions, console.place().clone(), options.oidc))))
     }
 
     /// Lets only requests with a session reach these routes.
@@ -118,8 +118,9 @@ async fn find_caller(
     is_api: bool,
 ) -> Result<Option<Caller>, Problem> {
     let purpose = if headers.contains_key("odradek-refresh") { Use::Refresh } else { Use::Request };
-    let caller =
-        Cookie::Session.read(headers).and_then(|id| accounts.sessions().find(&accounts.cookie_key(id), purpose));
+    let caller = Cookie::Session
+        .read(&accounts.place, headers)
+        .and_then(|id| accounts.sessions().find(&accounts.cookie_key(id), purpose));
     match headers.get(AUTHORIZATION) {
         Some(header) if caller.is_none() && is_api => Ok(Some(accounts.authorize(peer, header.as_bytes()).await?)),
         _ => Ok(caller),

@@ -4,21 +4,16 @@ use std::sync::Arc;
 
 use odradek_admin::records::Mask;
 use odradek_registry_client::Registry;
-use odradek_service::PublicUrl;
 use tokio::sync::watch;
 
-use crate::base_path::BasePath;
 use crate::platform::Platform;
 
-/// Options of a console. The default is the safest: it only reads, and only for loopback names.
+/// The options for one cluster. The default is the safest: the console only reads.
 #[derive(Clone, Debug, Default)]
 pub struct Options {
-    /// Names the cluster in the header of each page: the name of the `Cluster`, or the address of a broker.
+    /// Names the cluster in the header of each page: the name of the `Cluster`, or the address of a broker. In a
+    /// console for several clusters, it is also part of the URLs.
     pub cluster_name: String,
-    /// Addresses that browsers use besides loopback. Requests for any other host are refused.
-    pub public_urls: Vec<PublicUrl>,
-    /// The path below which the pages are served.
-    pub base_path: BasePath,
     /// Whether visitors can change the cluster, as far as their account may.
     pub allow_changes: bool,
     /// Whether keys, values and headers of records are hidden.

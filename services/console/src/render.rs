@@ -57,14 +57,13 @@ pub(crate) async fn render(
 ) -> Response {
     let is_api = request.uri().path().starts_with(API);
     let is_get = request.method() == Method::GET;
-    let theme = cookie(request.headers(), THEME_COOKIE);
-    let theme = ["light", "dark"].into_iter().find(|known| theme == Some(known));
+    let theme = theme(request.headers());
     // A live part of another tab must not take the confirmation.
     let is_refresh = request.headers().contains_key("odradek-refresh");
     let key = cookie(request.headers(), CONFIRMATION_COOKIE).filter(|_| !is_refresh).map(str::to_owned);
 
     let (mut head, body) = next.run(request).await.into_parts();
-    let path = &console.options().base_path;
+    let path = console.place().path();
     if let Some(location) = head.headers.get_mut(LOCATION).filter(|location| location.as_bytes().starts_with(b"/"))
         && let Ok(whole) = HeaderValue::from_bytes(&[path.to_string().as_bytes(), location.as_bytes()].concat())
     {
@@ -95,7 +94,7 @@ pub(crate) async fn render(
             let page = content.unwrap_or_else(|problem| problem_page(&problem, is_get));
             let account = head.extensions.remove().map(|Account(name)| name);
             let viewer = Viewer { theme, account, confirmation: key.and_then(|key| waiting.take(&key)) };
-            let document = path.add_to_links(page.render(console.options(), &viewer).into_string());
+            let document = path.add_to_links(page.render(console.options(), console.place(), &viewer).into_string());
             ("text/html; charset=utf-8", invisible::mark(document))
         }
     };
@@ -133,6 +132,12 @@ fn problem_page(problem: &Problem, is_get: bool) -> Page {
             a.button href="/" { "Go to the start page" }
         }
     })
+}
+
+/// The theme that the visitor has chosen, if any.
+pub(crate) fn theme(request: &HeaderMap) -> Option<&'static str> {
+    let theme = cookie(request, THEME_COOKIE);
+    ["light", "dark"].into_iter().find(|known| theme == Some(known))
 }
 
 pub(crate) fn cookie<'a>(headers: &'a HeaderMap, name: &str) -> Option<&'a str> {

@@ -12,6 +12,7 @@ use futures::future::BoxFuture;
 pub(crate) use odradek_service::Operation;
 use odradek_service::{Api, RouteTable};
 use schemars::SchemaGenerator;
+use tracing::Instrument as _;
 
 use crate::problem::{Problem, ProblemDocument};
 use crate::state::Console;
@@ -38,7 +39,8 @@ impl Routes {
             media_type: "application/json",
             error_media_type: "application/problem+json",
             error: SchemaGenerator::subschema_for::<ProblemDocument>,
-        });
+        })
+        .below(console.place().path().to_string());
         Self { console, table, shared: Vec::new(), tasks: Vec::new() }
     }
 
@@ -81,7 +83,7 @@ impl Routes {
 
     /// Runs a task on the console's threads until the console stops.
     pub(crate) fn spawn(&mut self, task: impl Future<Output = ()> + Send + 'static) {
-        self.tasks.push(Box::pin(task));
+        self.tasks.push(Box::pin(task.in_current_span()));
     }
 
     /// The router, and the tasks to run beside it.

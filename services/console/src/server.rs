@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 //! Starts the console's HTTP server, and defines the order of the checks that wrap the handlers.
+mod front;
 #[cfg(test)]
 mod tests;
 
@@ -20,11 +21,13 @@ use odradek_service::{
 };
 use odradek_wire::via;
 use tokio::sync::watch;
+use tracing::{Instrument as _, Span, error_span};
 
 use crate::limits::{MAX_BODIES, MAX_BODY, MAX_CONNECTIONS, SERVICE};
 use crate::login::{Login, LoginOptions};
 use crate::options::Options;
 use crate::routes::Routes;
+use crate::site::{Place, Site, check_cluster_names};
 use crate::state::Console;
 use crate::{assets, guard, render};
 
@@ -34,33 +37,70 @@ const THREADS: usize = 2;
 /// How long requests may go on after the stop. Pages and changes take milliseconds, and streams do not end by waiting.
 const STOP_TIMEOUT: Duration = Duration::from_secs(1);
 
+/// A cluster that a console serves.
+#[derive(Debug)]
+pub struct Cluster {
+    /// What the pages show and allow.
+    pub options: Options,
+    /// How the console reaches the brokers, and its own account.
+    pub config: watch::Receiver<ClientConfig>,
+    /// Without a login, all visitors use the account of `config`.
+    pub login: Option<LoginOptions>,
+}
+
 /// Serves the console on threads of its own. Returns at once, and does not need the cluster to be reachable: its pages
-/// say so, and it is ready nevertheless. Without `login`, all visitors use the account of `cluster`.
+/// say so, and it is ready nevertheless.
 ///
 /// # Errors
 /// Returns [`StartError::Anonymous`] if other machines could reach the service without a login and `allow_anonymous` is
 /// not set. Also fails if a thread cannot be started.
-pub fn start(
-    endpoints: Endpoints,
-    options: Options,
-    cluster: watch::Receiver<ClientConfig>,
-    login: Option<LoginOptions>,
-) -> Result<Server, StartError> {
-    if login.is_none() && !options.allow_anonymous {
-        endpoints.require_loopback(&options.public_urls)?;
+pub fn start(endpoints: Endpoints, site: Site, cluster: Cluster) -> Result<Server, StartError> {
+    let place = Place { site, ..Place::default() };
+    serve(endpoints, place.clone(), vec![(place, cluster)])
+}
+
+/// As [`start`], but serves each cluster below `/clusters/NAME`, with its own login, sessions, caches and limits.
+///
+/// # Errors
+/// Fails as [`start`] does, if any of the clusters does.
+///
+/// # Panics
+/// The names of the clusters must have passed [`check_cluster_names`].
+pub fn start_several(endpoints: Endpoints, site: Site, clusters: Vec<Cluster>) -> Result<Server, StartError> {
+    let names: Vec<String> = clusters.iter().map(|cluster| cluster.options.cluster_name.clone()).collect();
+    assert_eq!(check_cluster_names(&names), Ok(()));
+    let front = Place { site, name: None, names };
+    let places = front.names.iter().map(|name| Place { name: Some(name.clone()), ..front.clone() });
+    let clusters = places.zip(clusters).collect();
+    serve(endpoints, front, clusters)
+}
+
+/// `front` is the place of the start page.
+fn serve(endpoints: Endpoints, front: Place, clusters: Vec<(Place, Cluster)>) -> Result<Server, StartError> {
+    if clusters.iter().any(|(_, cluster)| cluster.login.is_none() && !cluster.options.allow_anonymous) {
+        endpoints.require_loopback(&front.site.public_urls)?;
     }
-    let guard = Guard::new(&endpoints, options.public_urls.clone());
+    let guard = Guard::new(&endpoints, front.site.public_urls.clone());
     let settings =
         Settings { name: SERVICE, threads: THREADS, max_connections: MAX_CONNECTIONS, stop_timeout: STOP_TIMEOUT };
     Server::start(settings, endpoints, move |stop| {
-        let console = Console::new(options, guard, stop);
-        // A file for single sign-on has no credentials.
-        let own_account = (login.is_none() || cluster.borrow().sasl.is_some()).then(|| cluster.clone());
-        Service::new(router(&console, &Login::start(&console, cluster, login), own_account))
+        let mut all = front::router(&front);
+        for (place, Cluster { options, config, login }) in clusters {
+            // Names the cluster in the lines about logins and changes, at any level of the log.
+            let span = place.name.as_deref().map_or_else(Span::none, |cluster| error_span!("console", cluster));
+            let (path, console) = (place.path(), Console::new(options, place, guard.clone(), stop.clone()));
+            // A file for single sign-on has no credentials.
+            let own_account = (login.is_none() || config.borrow().sasl.is_some()).then(|| config.clone());
+            let pages = span.in_scope(|| router(&console, &Login::start(&console, config, login), own_account));
+            let pages = pages.layer(from_fn_with_state(span, run_in_span));
+            all = if path.is_root() { pages } else { all.nest_service(&path.to_string(), pages) };
+        }
+        let checked = all.layer(from_fn_with_state(guard, guard::check_host)).layer(map_response(guard::add_headers));
+        Service::new(front::add_probes(checked, &front.path()))
     })
 }
 
-/// All routes inside of their checks; the last layer runs first. Starts the tasks of the modules.
+/// All routes of one cluster inside of their checks; the last layer runs first. Starts the tasks of the modules.
 fn router(console: &Console, login: &Login, own_account: Option<watch::Receiver<ClientConfig>>) -> Router {
     let mut routes = Routes::new(console.clone());
     crate::history::register(&mut routes, own_account, console.memory().clone());
@@ -82,9 +122,11 @@ fn router(console: &Console, login: &Login, own_account: Option<watch::Receiver<
         .layer(from_fn_with_state(console.clone(), guard::check_origin))
         .layer(from_fn_with_state((console.clone(), Arc::default()), render::render))
         .layer(from_fn_with_state(console.clone(), limit_response))
-        .layer(from_fn_with_state(console.clone(), guard::check_host))
-        .layer(map_response(guard::add_headers))
         .with_state(console.clone())
+}
+
+async fn run_in_span(State(span): State<Span>, request: Request, next: Next) -> Response {
+    next.run(request).instrument(span).await
 }
 
 /// Tells the brokers the visitor's address, for their audit log. A handler that spawns a task must pass it on.

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The state that all handlers share: the options, and what the platform reported last.
+//! The state that all handlers of one cluster share: the options, and what the platform reported last.
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -17,6 +17,7 @@ use crate::limits::{MAX_BATCH_BYTES, MAX_RESULT_BYTES, MAX_SCHEMA_MEMORY, SERVIC
 use crate::options::Options;
 use crate::platform::{ClusterStatus, ConnectorSummary, Owner, Owners};
 use crate::problem::Problem;
+use crate::site::Place;
 
 /// How long a result of the platform is used: the usual interval of live parts, so that any number of visitors causes
 /// the requests of one.
@@ -24,13 +25,14 @@ const PLATFORM_CACHE: Duration = Duration::from_secs(5);
 /// Timeout of a call to the platform. A page waits for it, and kubectl needs about a second with a cold cache.
 const PLATFORM_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// The state of a running console. Clones share it.
+/// The state of a running console for one cluster. Clones share it.
 #[derive(Clone, Debug)]
 pub(crate) struct Console(Arc<Shared>);
 
 #[derive(Debug)]
 struct Shared {
     options: Options,
+    place: Place,
     guard: Guard,
     stop: CancellationToken,
     status: Cached<Option<ClusterStatus>>,
@@ -42,17 +44,21 @@ struct Shared {
 }
 
 impl Console {
-    pub(crate) fn new(options: Options, guard: Guard, stop: CancellationToken) -> Self {
+    pub(crate) fn new(options: Options, place: Place, guard: Guard, stop: CancellationToken) -> Self {
         let (status, owners) = (Cached(Mutex::new(None)), Cached(Mutex::new(None)));
         let connectors = Cached(Mutex::new(None));
         let results = Limit::new(SERVICE, "downloads, copies and large responses", Size::Bytes(MAX_RESULT_BYTES));
         let memory = RecordMemory::new(MAX_BATCH_BYTES);
         let schemas = Loader::new(MAX_SCHEMA_MEMORY);
-        Self(Arc::new(Shared { options, guard, stop, status, owners, connectors, results, memory, schemas }))
+        Self(Arc::new(Shared { options, place, guard, stop, status, owners, connectors, results, memory, schemas }))
     }
 
     pub(crate) fn options(&self) -> &Options {
         &self.0.options
+    }
+
+    pub(crate) fn place(&self) -> &Place {
+        &self.0.place
     }
 
     pub(crate) fn guard(&self) -> &Guard {

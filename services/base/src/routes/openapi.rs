@@ -248,8 +248,9 @@ impl Document {
         self.paths.entry(path).or_insert_with(|| json!({}))[method] = described;
     }
 
-    pub(super) fn finish(mut self) -> Value {
-        let prefix = if self.api.prefix.is_empty() { "/" } else { self.api.prefix };
+    pub(super) fn finish(mut self, base_path: &str) -> Value {
+        let prefix = format!("{base_path}{}", self.api.prefix);
+        let prefix = if prefix.is_empty() { "/" } else { &prefix };
         json!({
             "openapi": "3.1.0",
             "info": {"title": self.api.title, "version": env!("CARGO_PKG_VERSION")},

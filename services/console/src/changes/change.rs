@@ -16,6 +16,7 @@ use odradek_wire::via;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
+use tracing::Instrument as _;
 
 use super::object::Object;
 use crate::format::count;
@@ -238,12 +239,13 @@ impl Change {
     pub(super) async fn apply(self, console: Console, caller: Caller) -> Result<Done, Failure> {
         // A task of its own: a browser that disconnects must neither interrupt a change nor keep it out of the log. The
         // timeouts of the session's clients end it.
-        let task = tokio::spawn(via::scope(via::current(), async move {
+        let change = async move {
             let result = self.check_and_execute(&console, &caller).await;
             let (operation, object) = self.log_entry();
             change_log::record(caller.account(), operation, &object, &result.as_ref().map_err(|it| &it.problem));
             result
-        }));
+        };
+        let task = tokio::spawn(via::scope(via::current(), change.in_current_span()));
         task.await.unwrap_or_else(|error| {
             let detail = format!("the change was interrupted ({error}); check whether it has taken effect");
             Err(Problem::new(StatusCode::INTERNAL_SERVER_ERROR, detail).into())

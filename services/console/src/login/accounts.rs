@@ -13,12 +13,15 @@ use odradek_service::Sessions;
 
 use super::cookies::random_id;
 use super::oidc::{OidcOptions, Provider};
+use crate::site::Place;
 
 #[derive(Debug)]
 pub(super) struct Accounts {
     logins: Arc<odradek_service::Accounts>,
+    /// Decides the names and the path of the cookies.
+    pub(super) place: Place,
     pub(super) provider: Option<Provider>,
-    /// For the cookies of known browsers. Each process has its own.
+    /// For the cookies of known browsers. Each cluster of each process has its own.
     key: hmac::Key,
 }
 
@@ -32,13 +35,13 @@ impl Deref for Accounts {
 
 impl Accounts {
     /// Needs a runtime.
-    pub(super) fn start(sessions: Sessions, oidc: Option<OidcOptions>) -> Self {
+    pub(super) fn start(sessions: Sessions, place: Place, oidc: Option<OidcOptions>) -> Self {
         let key = || {
             hmac::Key::generate(hmac::HMAC_SHA256, &SystemRandom::new()).expect("the system provides random numbers")
         };
         let provider = oidc.map(|options| Provider::new(options, key()));
         let logins = odradek_service::Accounts::start(sessions, provider.as_ref().map(|_| "OAUTHBEARER"));
-        Self { logins, provider, key: key() }
+        Self { logins, place, provider, key: key() }
     }
 
     /// The cookie of a browser that has logged in as `user`.

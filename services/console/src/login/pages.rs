@@ -57,7 +57,7 @@ fn secure_origin(console: &Console, request: &HeaderMap) -> Result<String, Probl
     if let Some(origin) = console.guard().loopback_origin(host) {
         return Ok(origin);
     }
-    let public = console.options().public_urls.iter().find(|url| url.is_https() && url.has_host(host));
+    let public = console.place().site.public_urls.iter().find(|url| url.is_https() && url.has_host(host));
     public.map(ToString::to_string).ok_or_else(|| {
         Problem::forbidden(
             "a login needs HTTPS; open the console by a `--public-url` with https://, or on localhost, for example \
@@ -92,7 +92,10 @@ impl LoginPage<'_> {
         let status = self.failure.as_ref().map_or(StatusCode::OK, |failure| failure.status);
         page().status(status).body(html! {
             @if let Some(problem) = self.failure.or(obstacle) { (notice(Tone::Bad, message(&problem.detail))) }
-            p.muted { "Use your account of the cluster. Its permissions decide what you can see and change." }
+            p.muted {
+                "Use your account of the cluster" @if let Some(name) = &accounts.place.name { " " strong { (name) } }
+                ". Its permissions decide what you can see and change."
+            }
             @if has_provider {
                 // A link, since the content security policy lets no form lead to another site.
                 div.actions { a.button.primary href=(self.next.after(SINGLE_SIGN_ON)) { "Log in with single sign-on" } }
@@ -122,7 +125,7 @@ async fn show(
         return page().status(problem.status).body(notice(Tone::Bad, message(&problem.detail))).into_response();
     }
     let next = ReturnPath::new(&target.next);
-    let key = Cookie::Session.read(&request).map(|id| accounts.cookie_key(id));
+    let key = Cookie::Session.read(&accounts.place, &request).map(|id| accounts.cookie_key(id));
     if key.is_some_and(|key| accounts.sessions().find(&key, Use::Request).is_some()) {
         return Redirect::to(next.as_str()).into_response();
     }
@@ -139,11 +142,13 @@ async fn submit(
 ) -> Result<Response, Problem> {
     secure_origin(&console, &request)?;
     let next = ReturnPath::new(&form.next);
-    let browser = Cookie::Browser.read(&request).and_then(|cookie| accounts.known_browser(cookie, &form.username));
+    let browser = Cookie::Browser
+        .read(&accounts.place, &request)
+        .and_then(|cookie| accounts.known_browser(cookie, &form.username));
     let accepted = accounts.check_password(&peer, browser, &form.username, &form.password).await.map_err(Problem::from);
     Ok(match accepted.and_then(|accepted| start_session(&accounts, &request, accepted)) {
         Ok(cookie) => {
-            let browser = Cookie::Browser.set(&request, &accounts.browser_cookie(&form.username));
+            let browser = Cookie::Browser.set(&accounts.place, &request, &accounts.browser_cookie(&form.username));
             (AppendHeaders([cookie, browser]), Redirect::to(next.as_str())).into_response()
         }
         Err(failure) => {
@@ -164,18 +169,18 @@ fn start_session(
     end_session(accounts, request);
     let id = random_id();
     accounts.start_session(accounts.cookie_key(&id), accepted)?;
-    Ok(Cookie::Session.set(request, &id))
+    Ok(Cookie::Session.set(&accounts.place, request, &id))
 }
 
 fn end_session(accounts: &Accounts, request: &HeaderMap) {
-    if let Some(id) = Cookie::Session.read(request) {
+    if let Some(id) = Cookie::Session.read(&accounts.place, request) {
         accounts.sessions().end(&accounts.cookie_key(id));
     }
 }
 
 async fn log_out(Extension(accounts): Shared, request: HeaderMap) -> Response {
     end_session(&accounts, &request);
-    ([Cookie::Session.set(&request, "")], Redirect::to(LOGIN)).into_response()
+    ([Cookie::Session.set(&accounts.place, &request, "")], Redirect::to(LOGIN)).into_response()
 }
 
 /// The provider, and the redirect URI for this browser.
@@ -186,7 +191,7 @@ fn provider<'a>(
 ) -> Result<(&'a Provider, String), Problem> {
     let provider =
         accounts.provider.as_ref().ok_or_else(|| Problem::not_found("this console has no single sign-on"))?;
-    Ok((provider, secure_origin(console, request)? + CALLBACK))
+    Ok((provider, format!("{}{}{CALLBACK}", secure_origin(console, request)?, console.place().path())))
 }
 
 async fn show_failure(accounts: &Accounts, next: &ReturnPath, failure: Problem) -> Response {
@@ -206,7 +211,9 @@ async fn begin(
     let (provider, redirect_uri) = provider(&console, &accounts, &request)?;
     let next = ReturnPath::new(&target.next);
     Ok(match provider.begin(&redirect_uri, &next).await {
-        Ok((cookie, url)) => ([Cookie::Flow.set(&request, &cookie)], Redirect::to(&url)).into_response(),
+        Ok((cookie, url)) => {
+            ([Cookie::Flow.set(&accounts.place, &request, &cookie)], Redirect::to(&url)).into_response()
+        }
         Err(failure) => show_failure(&accounts, &next, failure).await,
     })
 }
@@ -220,7 +227,8 @@ async fn finish(
     Query(callback): Query<Callback>,
 ) -> Result<Response, Problem> {
     let (provider, redirect_uri) = provider(&console, &accounts, &request)?;
-    let Some(flow) = Cookie::Flow.read(&request).and_then(|cookie| provider.flow(cookie, &callback)) else {
+    let Some(flow) = Cookie::Flow.read(&accounts.place, &request).and_then(|cookie| provider.flow(cookie, &callback))
+    else {
         let failure = Problem::bad_request("this login has expired, or has begun in another browser; log in again");
         return Ok(show_failure(&accounts, &ReturnPath::new("/"), failure).await);
     };
@@ -229,12 +237,12 @@ async fn finish(
         let (account, lifetime) = provider.finish(&flow, &callback, &redirect_uri).await?;
         start_session(&accounts, &request, accounts.check_token(&peer, account, lifetime).await?)
     };
-    let (next, removal) = (flow.next.as_str(), Cookie::Flow.set(&request, ""));
+    let (next, removal) = (flow.next.as_str(), Cookie::Flow.set(&accounts.place, &request, ""));
     Ok(match logged_in.await {
         // After a redirect the browser would withhold the new cookie, since the navigation began on another site.
         Ok(cookie) => {
             let page = Page::new(Section::Login, "Logged in")
-                .head(html! { meta http-equiv="refresh" content={ "0; url=" (next) }; })
+                .head(html! { meta http-equiv="refresh" content={ "0; url=" (console.place().path().to_string()) (next) }; })
                 .body(html! { div.actions { a.button.primary href=(next) { "Continue" } } });
             (AppendHeaders([cookie, removal]), page).into_response()
         }

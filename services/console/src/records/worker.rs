@@ -11,6 +11,7 @@ use tokio::runtime::Handle;
 use tokio::task::{block_in_place, spawn_blocking};
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
+use tracing::Instrument as _;
 
 use crate::limits::SERVICE;
 use crate::problem::Problem;
@@ -59,7 +60,7 @@ impl Reads {
 pub(super) fn spawn<T: Send + 'static>(
     work: impl Future<Output = Result<T, Problem>> + Send + 'static,
 ) -> impl Future<Output = Result<T, Problem>> {
-    let (runtime, work) = (Handle::current(), via::scope(via::current(), work));
+    let (runtime, work) = (Handle::current(), via::scope(via::current(), work.in_current_span()));
     let thread = spawn_blocking(move || runtime.block_on(work));
     async { thread.await.map_err(|error| Problem::new(StatusCode::INTERNAL_SERVER_ERROR, error.to_string()))? }
 }

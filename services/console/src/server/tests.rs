@@ -12,13 +12,17 @@ struct Running {
     address: std::net::SocketAddr,
 }
 
-fn start(address: &str, options: Options) -> Result<Running, StartError> {
-    let cluster = watch::channel(ClientConfig::plaintext(vec!["127.0.0.1:1".to_owned()])).1;
+fn unreachable_cluster(options: Options) -> Cluster {
+    Cluster { options, config: watch::channel(ClientConfig::plaintext(vec!["127.0.0.1:1".to_owned()])).1, login: None }
+}
+
+fn run(address: &str, start: impl FnOnce(Endpoints) -> Result<Server, StartError>) -> Result<Running, StartError> {
     let socket = std::net::TcpListener::bind(address).unwrap();
-    Ok(Running {
-        address: socket.local_addr()?,
-        server: super::start(Endpoints::plain(vec![socket]), options, cluster, None)?,
-    })
+    Ok(Running { address: socket.local_addr()?, server: start(Endpoints::plain(vec![socket]))? })
+}
+
+fn start(address: &str, options: Options) -> Result<Running, StartError> {
+    run(address, |endpoints| super::start(endpoints, Site::default(), unreachable_cluster(options)))
 }
 
 fn local() -> Running {
@@ -45,8 +49,47 @@ async fn document(server: &Running) -> Value {
 fn other_machines_need_a_login_or_an_explicit_option() {
     assert!(matches!(start("0.0.0.0:0", Options::default()), Err(StartError::Anonymous(_))));
     assert!(start("0.0.0.0:0", Options { allow_anonymous: true, ..Options::default() }).is_ok());
-    let proxied = Options { public_urls: vec!["https://kafka.example.com".parse().unwrap()], ..Options::default() };
-    assert!(matches!(start("127.0.0.1:0", proxied), Err(StartError::Anonymous(_))));
+    let proxied = Site { public_urls: vec!["https://kafka.example.com".parse().unwrap()], ..Site::default() };
+    let started =
+        run("127.0.0.1:0", |endpoints| super::start(endpoints, proxied, unreachable_cluster(Options::default())));
+    assert!(matches!(started, Err(StartError::Anonymous(_))));
+
+    let clusters = [("open", true), ("other", false)].map(|(name, allow_anonymous)| {
+        unreachable_cluster(Options { cluster_name: name.to_owned(), allow_anonymous, ..Options::default() })
+    });
+    let started = run("0.0.0.0:0", |endpoints| start_several(endpoints, Site::default(), clusters.into()));
+    assert!(matches!(started, Err(StartError::Anonymous(_))), "the option of one cluster must not open another");
+}
+
+#[tokio::test]
+async fn nothing_but_the_probes_is_served_outside_of_the_path() {
+    let public_urls = vec!["https://tools.test".parse().unwrap()];
+    let site = Site { public_urls, base_path: "/kafka".parse().unwrap() };
+    let cluster = unreachable_cluster(Options { allow_anonymous: true, ..Options::default() });
+    let server = run("127.0.0.1:0", |endpoints| super::start(endpoints, site, cluster)).unwrap();
+    for (path, host, status, text) in [
+        ("/", "localhost", 303, "location: /kafka/\r"),
+        // A redirect would never end behind a proxy that removes the path.
+        ("/", "tools.test", 404, "below /kafka/"),
+        ("/api/v1/openapi.json", "localhost", 404, "below /kafka/"),
+        ("/kafkaesque", "localhost", 404, "below /kafka/"),
+        ("/", "evil.test", 403, "--public-url"),
+        ("/kafka/topics", "evil.test", 403, "--public-url"),
+        ("/kafka/topics/?q=a", "tools.test", 303, "location: /kafka/topics?q=a\r"),
+        ("/kafka/nothing", "tools.test", 404, "href=\"/kafka/topics\""),
+        ("/kafka/api/v1/nothing", "tools.test", 404, "application/problem+json"),
+        ("/kafka/api/v1/openapi.json", "tools.test", 200, r#""servers":[{"url":"/kafka/api/v1"}]"#),
+        ("/readyz", "10.0.0.1", 200, "ok"),
+        ("/kafka/readyz", "10.0.0.1", 200, "ok"),
+        ("/kafka/livez", "10.0.0.1", 200, "ok"),
+    ] {
+        let (head, body) = send(&server, &format!("GET {path}"), host, "").await;
+        let response = format!("{head}\r\n{body}");
+        assert!(head.starts_with(&format!("HTTP/1.1 {status}")) && response.contains(text), "{path}: {response}");
+    }
+    // The checks that tell pages from the API see the path without its beginning.
+    let link = "sec-fetch-site: cross-site\r\nsec-fetch-dest: document\r\n";
+    assert!(send(&server, "GET /kafka/api/v1/openapi.json", "tools.test", link).await.0.starts_with("HTTP/1.1 403"));
 }
 
 #[tokio::test]
@@ -119,13 +162,8 @@ async fn the_stop_does_not_wait_for_an_incomplete_request() {
 
 #[tokio::test]
 async fn a_large_body_without_a_session_is_refused_before_it_is_read() {
-    let cluster = watch::channel(ClientConfig::plaintext(vec!["127.0.0.1:1".to_owned()])).1;
-    let socket = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
-    let address = socket.local_addr().unwrap();
-    let server =
-        super::start(Endpoints::plain(vec![socket]), Options::default(), cluster, Some(LoginOptions::default()))
-            .unwrap();
-    let server = Running { server, address };
+    let cluster = Cluster { login: Some(LoginOptions::default()), ..unreachable_cluster(Options::default()) };
+    let server = run("127.0.0.1:0", |endpoints| super::start(endpoints, Site::default(), cluster)).unwrap();
     for (request, status) in [("POST /login", 413), ("POST /create-topic", 303)] {
         let (head, _) =
             send(&server, request, "localhost", "sec-fetch-site: same-origin\r\ncontent-length: 99999\r\n").await;
