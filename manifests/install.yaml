@@ -486,6 +486,13 @@ spec:
                   allowChanges:
                     description: "Whether visitors may make the changes that their account permits. Defaults to false: the console is read-only."
                     type: boolean
+                  basePath:
+                    description: |-
+                      The path below which the console is served, such as `/kafka`. Your Ingress must pass it on unchanged. Defaults
+                      to the root.
+                    maxLength: 128
+                    pattern: ^(/[A-Za-z0-9][A-Za-z0-9._-]*)+$
+                    type: string
                   listener:
                     description: |-
                       Name of the listener whose accounts are used to log in. Defaults to one with oauth if oidc is set, otherwise one
@@ -750,9 +757,9 @@ spec:
                         x-kubernetes-list-type: atomic
                     type: object
                   publicUrl:
-                    description: >-
-                      The address at which browsers reach the console through your Ingress, such as
-                      `https://kafka.example.com`.
+                    description: |-
+                      The address at which browsers reach the console through your Ingress, such as `https://kafka.example.com`.
+                      A path belongs in basePath.
                     maxLength: 512
                     pattern: ^https?://[^/?#@ ]+/?$
                     type: string

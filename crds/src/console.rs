@@ -35,9 +35,16 @@ pub struct Console {
     pub masks: Vec<String>,
 
     /// The address at which browsers reach the console through your Ingress, such as `https://kafka.example.com`.
+    /// A path belongs in basePath.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 512), regex(pattern = r"^https?://[^/?#@ ]+/?$"))]
     pub public_url: Option<String>,
+
+    /// The path below which the console is served, such as `/kafka`. Your Ingress must pass it on unchanged. Defaults
+    /// to the root.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(max = 128), regex(pattern = r"^(/[A-Za-z0-9][A-Za-z0-9._-]*)+$"))]
+    pub base_path: Option<String>,
 
     /// For a listener without authentication: whether everyone who reaches the Service may use the console. Defaults to
     /// false: it is reachable only with kubectl port-forward.

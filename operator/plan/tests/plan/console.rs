@@ -227,6 +227,19 @@ fn objects_are_removed_while_the_service_or_the_condition_is_left() {
 }
 
 #[test]
+fn a_console_below_a_path_names_that_path_in_its_address() {
+    for (public_url, address) in [
+        ("", "open http://localhost:9080/tools/kafka/ after"),
+        (", publicUrl: 'https://k.example/'", "open https://k.example/tools/kafka/"),
+    ] {
+        let cluster = running(&[SCRAM], &format!("console: {{basePath: /tools/kafka{public_url}}}"));
+        assert!(arguments(&Built::of(Console, &cluster)).ends_with(" --base-path=/tools/kafka"));
+        let console = validated(&cluster, &created(&cluster)).http_services[&Console].clone().unwrap();
+        assert!(console.usage.contains(address), "{}", console.usage);
+    }
+}
+
+#[test]
 fn the_condition_says_why_the_console_does_not_run() {
     let cluster = running(&[SCRAM], "console: {}");
     let valid = validated(&cluster, &created(&cluster));

@@ -111,6 +111,7 @@ spec:
     listener: public
     masks: ["customers*:value.card"]
     publicUrl: https://console.example.com
+    basePath: /kafka
     oidc: {clientId: console, clientSecretRef: {name: console, key: secret}, issuer: "https://login.example.com", scope: openid}
     resources: *resources
     tls: false

@@ -55,7 +55,8 @@ pub(super) fn validate(
     service.arguments.extend((spec.allow_changes == Some(true)).then(|| "--allow-changes".to_owned()));
     service.arguments.extend((spec.show_records == Some(false)).then(|| "--no-records".to_owned()));
     service.arguments.extend(spec.masks.iter().map(|mask| format!("--mask={mask}")));
-    service.usage = usage(&service, &KIND.name(&name), &namespace);
+    service.arguments.extend(spec.base_path.iter().map(|path| format!("--base-path={path}")));
+    service.usage = usage(&service, &KIND.name(&name), &namespace, spec.base_path.as_deref());
     Ok(service)
 }
 
@@ -124,7 +125,7 @@ fn rules(cluster: &str) -> Vec<PolicyRule> {
     ]
 }
 
-fn usage(service: &HttpService, name: &str, namespace: &str) -> String {
+fn usage(service: &HttpService, name: &str, namespace: &str, base_path: Option<&str>) -> String {
     let listener = &service.listener;
     let visitors = match service.access {
         Access::Login => format!("visitors log in with their accounts for listener {listener}"),
@@ -133,9 +134,12 @@ fn usage(service: &HttpService, name: &str, namespace: &str) -> String {
         }
         Access::Anonymous => format!("everyone who reaches Service {name} uses listener {listener} without a login"),
     };
-    let address = service.public_url.clone().unwrap_or_else(|| {
+    let path = base_path.map_or_default(|path| format!("{path}/"));
+    let address = if let Some(url) = &service.public_url {
+        format!("{}{path}", url.trim_end_matches('/'))
+    } else {
         let (url, port) = (KIND.url("localhost", service.has_tls), KIND.port());
-        format!("{url} after kubectl port-forward -n {namespace} service/{name} {port}")
-    });
+        format!("{url}{path} after kubectl port-forward -n {namespace} service/{name} {port}")
+    };
     format!("{visitors}; open {address}")
 }
