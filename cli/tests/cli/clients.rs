@@ -13,7 +13,7 @@ fn the_command_and_the_console_find_their_own_connections() {
     assert_eq!(list["libraries"][0]["name"], "odradek", "{list}");
     let none = dev.ok(&["client", "list", "no-such-client"]);
     assert!(!none.contains("User:") && none.contains("client.metrics.enable"), "{none}");
-    for path in ["/clients?slowest=true", "/api/v1/clients?q=odradek"] {
+    for path in ["/clients?sort=produce-latency", "/api/v1/clients?q=odradek"] {
         let body = Console::of(&dev).get(path, NOTHING).body;
         assert!(body.contains("User:ANONYMOUS"), "{body}");
     }

@@ -2,6 +2,7 @@
 // Replaces parts of the page by fresh HTML from the server: the results of `form[data-replace]` while the visitor
 // types, and each `[data-live]` at an interval.
 
+import { sortTables } from "./sort.js";
 import { localizeTimes } from "./times.js";
 
 const byId = (id) => document.getElementById(id);
@@ -23,7 +24,7 @@ export async function load(url, isRefresh) {
   if (response.status === 401) location.reload();
   if (!response.headers.get("content-type")?.startsWith("text/html")) throw new Error("The response is no page.");
   const text = await response.text();
-  return localizeTimes(new DOMParser().parseFromString(policy?.createHTML(text) ?? text, "text/html"));
+  return sortTables(localizeTimes(new DOMParser().parseFromString(policy?.createHTML(text) ?? text, "text/html")));
 }
 
 // Replaces the content of a part. Open details stay open, and the focus stays on the same link or control.

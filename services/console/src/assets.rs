@@ -25,6 +25,7 @@ const FILES: &[(&str, &str)] = &[
     ("keys.js", include_str!("../assets/keys.js")),
     ("times.js", include_str!("../assets/times.js")),
     ("charts.js", include_str!("../assets/charts.js")),
+    ("sort.js", include_str!("../assets/sort.js")),
     ("parts.js", include_str!("../assets/parts.js")),
     ("invisible.js", include_str!("../assets/invisible.js")),
     ("marks.js", include_str!("../assets/marks.js")),

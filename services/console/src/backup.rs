@@ -128,11 +128,13 @@ fn deleted_topics(deleted: &DeletedTopics, may_change: bool) -> Html {
     };
     let (numbers, times) = (["Partitions", "Size"].map(Column::number), ["Deleted", "Kept until"].map(Column::text));
     // A table leaves out the cells for which it has no column.
-    let actions = may_change.then(|| Column::text("Actions"));
+    let actions = may_change.then(|| Column::text("Actions").unsorted());
     let columns = [Column::long("Topic")].into_iter().chain(numbers).chain(times).chain(actions);
     let others = deleted.count.saturating_sub(deleted.topics.len());
     html! {
-        @if !deleted.topics.is_empty() { (Table::new("Deleted topics", columns).rows(deleted.topics.iter().map(row))) }
+        @if !deleted.topics.is_empty() {
+            (Table::new("Deleted topics", columns).rows(deleted.topics.iter().map(row)).partial(others > 0))
+        }
         @if others > 0 {
             p.muted {
                 "The list leaves out " (format::count(others, "deleted topic")) ". It shows the 100 latest deletions "

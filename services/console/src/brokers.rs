@@ -264,7 +264,7 @@ fn affected_replicas(findings: &Findings) -> Html {
     let listed = rows.len();
     let columns = [Column::long("Partition"), Column::text("State"), Column::long("Finding")];
     let content = html! {
-        (Table::new(TITLE, columns).rows(rows.into_iter()))
+        (Table::new(TITLE, columns).rows(rows.into_iter()).partial(count > listed))
         @if count > listed { p.muted { "The first " (listed) " of " (format::count(count, "replica")) } }
     };
     section(TITLE, content)
@@ -280,7 +280,8 @@ fn set_aside(findings: &Findings) -> Html {
     let rows =
         directories.largest.iter().map(|one| [html! { span.mono { (one.name) } }, format::bytes(one.bytes).to_html()]);
     let content = html! {
-        (Table::new(TITLE, [Column::long("Directory"), Column::number("Size")]).rows(rows))
+        (Table::new(TITLE, [Column::long("Directory"), Column::number("Size")]).rows(rows)
+            .partial(directories.count > directories.largest.len()))
         p.muted {
             @if directories.count > directories.largest.len() {
                 "The largest " (directories.largest.len()) " of " (format::number(directories.count)) ". "
@@ -332,7 +333,7 @@ pub(crate) fn moves_with_action(moves: &[MovingPartition], action: impl Fn(&Movi
     };
     let mut columns = vec![Column::long("Partition"), Column::text("From"), Column::text("To"), Column::long("Copied")];
     columns.extend(["Left", "Time left"].map(Column::number));
-    columns.extend(moves.first().and_then(&action).map(|_| Column::number("Change")));
+    columns.extend(moves.first().and_then(&action).map(|_| Column::number("Change").unsorted()));
     let rows = moves.iter().take(SHOWN_MOVES).map(|moving| {
         let all = moving.bytes.map(|bytes| bytes.saturating_mul(moving.adding.len() as i64)).filter(|all| *all > 0);
         let percent = all.zip(moving.bytes_left()).map(|(all, left)| ((all - left) as f64 * 100.0 / all as f64) as i64);
@@ -348,7 +349,7 @@ pub(crate) fn moves_with_action(moves: &[MovingPartition], action: impl Fn(&Movi
     });
     let left: Option<i64> = moves.iter().map(MovingPartition::bytes_left).sum();
     let content = html! {
-        (Table::new("Reassignments", columns).rows(rows))
+        (Table::new("Reassignments", columns).rows(rows).partial(moves.len() > SHOWN_MOVES))
         p.muted {
             @if moves.len() > SHOWN_MOVES { "The first " (SHOWN_MOVES) " of " }
             (format::count(moves.len(), "partition"))

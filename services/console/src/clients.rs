@@ -10,6 +10,7 @@ use crate::html::{Column, Paging, Table, empty_state, link, live, search_form, s
 use crate::json::Json;
 use crate::layout::{Page, Section};
 use crate::measurements::{REFRESH_SECONDS, missing, optional};
+use crate::order::{Criterion, Order};
 use crate::problem::Problem;
 use crate::routes::{Operation, Routes};
 use crate::session::Caller;
@@ -23,10 +24,23 @@ const SHOWN_LIBRARIES: usize = 50;
 const HOW_CLIENTS_MATCH: &str =
     "A connected client matches if its account, id, library, version and host contain all words of the search.";
 
+/// The columns by which clients are sorted.
+const CRITERIA: [Criterion<ConnectedClient>; 9] = [
+    Criterion::text("account", "Account", |client| Some(&client.account)),
+    Criterion::text("client", "Client", |client| Some(&client.client_id)),
+    Criterion::text("library", "Library", |client| client.library.as_deref()),
+    Criterion::number("produce-latency", "Produce latency", |client| client.figures.produce_latency_ms),
+    Criterion::number("fetch-latency", "Fetch latency", |client| client.figures.fetch_latency_ms),
+    Criterion::number("rate", "Records/s", |client| client.figures.records_per_second),
+    Criterion::number("errors", "Errors/s", |client| client.figures.errors_per_second),
+    Criterion::number("retries", "Retries/s", |client| client.figures.retries_per_second),
+    Criterion::number("lag", "Lag", |client| client.figures.max_lag),
+];
+
 pub(crate) fn register(routes: &mut Routes) {
     routes.page("/clients", list_page);
     let list = Operation::get("/clients", "listClients", "Lists the connected clients with their figures.");
-    routes.api(list.query::<ClientQuery>().returns::<ClientList>(), list_api);
+    routes.api(list.query::<ClientQuery>().query::<Order>().returns::<ClientList>(), list_api);
 }
 
 #[derive(Debug, Deserialize, JsonSchema)]
@@ -34,9 +48,6 @@ struct ClientQuery {
     /// Words that must all occur in a client's account, id, library, version or host.
     #[serde(default)]
     q: String,
-    /// Sorts by latency instead of by account: first the producers, then the consumers.
-    #[serde(default)]
-    slowest: bool,
 }
 
 #[derive(Debug, Deserialize)]
@@ -44,47 +55,52 @@ struct PageQuery {
     page: Option<usize>,
 }
 
-async fn read(caller: &Caller, query: &ClientQuery) -> Result<ClientList, Problem> {
+async fn read(caller: &Caller, query: &ClientQuery, order: &Order) -> Result<ClientList, Problem> {
     let mut list = Survey::new(&mut *caller.client().await?).clients(&query.q).await?;
-    if query.slowest {
-        list.sort_by_latency();
-    }
+    order.apply(&CRITERIA, &mut list.clients)?;
     Ok(list)
 }
 
-async fn list_api(caller: Caller, Query(query): Query<ClientQuery>) -> Result<Json<ClientList>, Problem> {
-    read(&caller, &query).await.map(Json)
+async fn list_api(
+    caller: Caller,
+    Query(query): Query<ClientQuery>,
+    Query(order): Query<Order>,
+) -> Result<Json<ClientList>, Problem> {
+    read(&caller, &query, &order).await.map(Json)
 }
 
 async fn list_page(
     caller: Caller,
     Query(query): Query<ClientQuery>,
+    Query(order): Query<Order>,
     Query(PageQuery { page }): Query<PageQuery>,
 ) -> Result<Page, Problem> {
-    let list = read(&caller, &query).await?;
+    let list = read(&caller, &query, &order).await?;
     let paging = Paging::new(page, PAGE_CLIENTS, list.clients.len());
-    let other_order = if query.slowest { "Sort by account" } else { "Show the slowest first" };
+    let url = url(&query.q);
     let content = html! {
         (missing(&list.missing))
         @if list.clients.is_empty() {
             (empty_state("No client found", HOW_CLIENTS_MATCH))
         } @else {
-            div.actions { a.button href=(url(&query.q, !query.slowest)) { (other_order) } }
-            div { (table(&list.clients[paging.range()])) (paging.links(&url(&query.q, query.slowest), "client")) }
+            div {
+                (table(&list.clients[paging.range()]).sort_links(order.links(&CRITERIA, &url)))
+                (paging.links(&order.url(&url), "client"))
+            }
             (section("Libraries", libraries(&list.libraries)))
         }
     };
     Ok(Page::new(Section::Clients, "Clients").body(html! {
-        (search_form("/clients", "Search clients", &query.q, "clients", ""))
+        (search_form("/clients", "Search clients", &query.q, "clients", order.field(&CRITERIA)))
         (live("clients", REFRESH_SECONDS, content))
     }))
 }
 
-fn url(search: &str, slowest: bool) -> String {
-    urls::with_query("/clients", &[("q", search), ("slowest", if slowest { "true" } else { "" })])
+fn url(search: &str) -> String {
+    urls::with_query("/clients", &[("q", search)])
 }
 
-fn table(clients: &[ConnectedClient]) -> Html {
+fn table(clients: &[ConnectedClient]) -> Table<'static> {
     let names = ["Client", "Account", "Library"].map(Column::long);
     let numbers = ["Produce latency", "Fetch latency", "Records/s", "Errors/s", "Retries/s", "Lag"].map(Column::number);
     let rows = clients.iter().map(|client| {
@@ -107,7 +123,7 @@ fn table(clients: &[ConnectedClient]) -> Html {
             optional(figures.max_lag.map(|lag| format::number(lag.round()))),
         ]
     });
-    Table::new("Clients", names.into_iter().chain(numbers)).rows(rows).to_html()
+    Table::new("Clients", names.into_iter().chain(numbers)).rows(rows)
 }
 
 fn latency(average: Option<f64>, longest: Option<f64>) -> Html {
@@ -121,7 +137,7 @@ fn latency(average: Option<f64>, longest: Option<f64>) -> Html {
 fn library(name: Option<&str>, version: Option<&str>) -> Html {
     let Some(name) = name else { return html! { span.muted { "not reported" } } };
     let words = [name, version.unwrap_or_default()].join(" ");
-    link(&url(&words, false), &words)
+    link(&url(&words), &words)
 }
 
 fn libraries(all: &[ClientLibrary]) -> Html {
@@ -130,7 +146,7 @@ fn libraries(all: &[ClientLibrary]) -> Html {
         shown.map(|one| [library(one.name.as_deref(), one.version.as_deref()), format::number(one.clients).to_html()]);
     let table = Table::new("Libraries", [Column::long("Library"), Column::number("Clients")]).rows(rows);
     html! {
-        (table)
+        (table.partial(all.len() > SHOWN_LIBRARIES))
         @if all.len() > SHOWN_LIBRARIES { p.muted { "and " (format::number(all.len() - SHOWN_LIBRARIES)) " more" } }
     }
 }

@@ -16,6 +16,7 @@ use crate::html::{Column, Paging, Table, Tone, empty_state, link, live, search_f
 use crate::json::Json;
 use crate::layout::{Page, Section, TopicTab};
 use crate::measurements::{REFRESH_SECONDS, lag_records, lag_time, missing, optional};
+use crate::order::{Criterion, Order};
 use crate::problem::Problem;
 use crate::routes::{Operation, Routes};
 use crate::session::Caller;
@@ -25,6 +26,17 @@ use crate::{format, urls};
 const PAGE_GROUPS: usize = 50;
 /// Topics that a row names.
 const SHOWN_TOPICS: usize = 2;
+
+/// The columns by which groups are sorted. By progress, the worst verdict comes first.
+const CRITERIA: [Criterion<Group>; 7] = [
+    Criterion::number("progress", "Progress", |group| Some(-f64::from(group.verdicts.first()?.severity as u8))),
+    Criterion::text("name", "Group", |group| Some(&group.name)),
+    Criterion::number("lag-time", "Lag in time", |group| Some(group.lag_time?.ms as f64)),
+    Criterion::number("lag", "Lag in records", |group| Some(group.lag? as f64)),
+    Criterion::number("members", "Members", |group| Some(group.members.as_ref()?.len() as f64)),
+    Criterion::text("state", "State", |group| Some(&group.state)),
+    Criterion::text("type", "Type", |group| Some(&group.group_type)),
+];
 
 pub(crate) fn register(routes: &mut Routes) {
     routes.page("/groups", list_page);
@@ -82,12 +94,14 @@ async fn list_page(
     Extension(history): Extension<History>,
     Query(SearchQuery { q: search }): Query<SearchQuery>,
     Query(PageQuery { page }): Query<PageQuery>,
+    Query(order): Query<Order>,
 ) -> Result<Page, Problem> {
-    let list = read(&caller, &history, &search, None).await?;
+    let mut list = read(&caller, &history, &search, None).await?;
+    order.apply(&CRITERIA, &mut list.groups)?;
     let content = html! {
         (missing(&list.missing))
         @if !list.groups.is_empty() {
-            (table(&list.groups, page, &urls::with_query("/groups", &[("q", &search)]), true))
+            (table(&list.groups, page, &order, &urls::with_query("/groups", &[("q", &search)]), true))
         } @else if search.trim().is_empty() {
             (empty_state("No groups", HOW_GROUPS_APPEAR))
         } @else {
@@ -95,7 +109,7 @@ async fn list_page(
         }
     };
     Ok(Page::new(Section::Groups, "Groups").body(html! {
-        (search_form("/groups", "Search groups", &search, "groups", ""))
+        (search_form("/groups", "Search groups", &search, "groups", order.field(&CRITERIA)))
         (live("groups", REFRESH_SECONDS, content))
     }))
 }
@@ -108,14 +122,16 @@ async fn topic_page(
     Extension(history): Extension<History>,
     Path(name): Path<String>,
     Query(PageQuery { page }): Query<PageQuery>,
+    Query(order): Query<Order>,
 ) -> Result<Page, Problem> {
-    let list = read(&caller, &history, "", Some(&name)).await?;
+    let mut list = read(&caller, &history, "", Some(&name)).await?;
+    order.apply(&CRITERIA, &mut list.groups)?;
     let content = html! {
         (missing(&list.missing))
         @if list.groups.is_empty() {
             (empty_state("No group reads this topic", HOW_GROUPS_APPEAR))
         } @else {
-            (table(&list.groups, page, &urls::topic_page(&name, "groups"), false))
+            (table(&list.groups, page, &order, &urls::topic_page(&name, "groups"), false))
         }
     };
     let summary = crate::topic_summary::read(&mut *caller.client().await?, &name).await;
@@ -132,7 +148,7 @@ fn tone(verdict: &Verdict) -> Tone {
 }
 
 /// One page of groups.
-fn table(groups: &[Group], page: Option<usize>, url: &str, has_topics: bool) -> Html {
+fn table(groups: &[Group], page: Option<usize>, order: &Order, url: &str, has_topics: bool) -> Html {
     let paging = Paging::new(page, PAGE_GROUPS, groups.len());
     let mut columns = vec![Column::long("Group"), Column::long("Progress")];
     columns.extend(["Lag in time", "Lag in records", "Members"].map(Column::number));
@@ -150,7 +166,8 @@ fn table(groups: &[Group], page: Option<usize>, url: &str, has_topics: bool) -> 
         ];
         cells.into_iter().chain(has_topics.then(|| topics(group)))
     });
-    html! { div { (Table::new("Groups", columns).rows(rows)) (paging.links(url, "group")) } }
+    let table = Table::new("Groups", columns).rows(rows).sort_links(order.links(&CRITERIA, url));
+    html! { div { (table) (paging.links(&order.url(url), "group")) } }
 }
 
 fn topics(group: &Group) -> Html {

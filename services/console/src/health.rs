@@ -237,7 +237,7 @@ fn lagging(groups: &[LaggingGroup], now: i64) -> Html {
         Column::number("Lag in records"),
     ];
     let content = html! {
-        (Table::new("Lagging groups", columns).rows(rows))
+        (Table::new("Lagging groups", columns).rows(rows).partial(groups.len() > SHOWN_GROUPS))
         @if groups.len() > SHOWN_GROUPS {
             p { a href="/groups" { "All " (format::count(groups.len(), "lagging group")) } }
         }

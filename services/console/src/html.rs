@@ -13,7 +13,7 @@ use crate::format;
 use crate::options::Options;
 use crate::platform::Owner;
 pub(crate) use form::{Field, checkbox, search_form};
-pub(crate) use table::{Column, Paging, Table};
+pub(crate) use table::{Column, Paging, SortLink, Table};
 
 /// The state of something. Each has a shape of its own besides its colour.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

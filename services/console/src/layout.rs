@@ -156,7 +156,7 @@ impl Page {
                     title { (self.title) " · " (tab) @if let Some(name) = &place.name { (name) " · " } "Odradek" }
                     link rel="icon" href=(assets::url("icon.svg"));
                     link rel="stylesheet" href=(assets::url("console.css"));
-                    @for name in ["keys.js", "times.js", "parts.js", "charts.js"].iter().chain(&self.scripts) {
+                    @for name in ["keys.js", "times.js", "sort.js", "parts.js", "charts.js"].iter().chain(&self.scripts) {
                         script type="module" src=(assets::url(name)) {}
                     }
                     (self.head)

@@ -35,6 +35,7 @@ mod limits;
 mod login;
 mod measurements;
 mod options;
+mod order;
 mod platform;
 mod problem;
 mod records;

@@ -18,13 +18,14 @@ use crate::html::{Column, Paging, Table, Tone, badge, empty_state, link, live, m
 use crate::json::Json;
 use crate::layout::{Page, Section, TopicTab};
 use crate::measurements::{REFRESH_SECONDS, missing, optional, rows};
+use crate::order::Order;
 use crate::problem::Problem;
 use crate::routes::{Operation, Routes};
 use crate::session::Caller;
 use crate::settings::{self, SettingsQuery};
 use crate::state::Console;
 use crate::{format, html, topic_summary, urls};
-use order::{Show, Sort};
+use order::{CRITERIA, Show};
 
 /// Topics on a page. Offsets and sizes are requested only for them, unless the list is sorted or filtered by figures.
 const PAGE_TOPICS: usize = 50;
@@ -35,7 +36,7 @@ pub(crate) fn register(routes: &mut Routes) {
     routes.page("/topics", list_page);
     routes.page("/topics/{name}/settings", settings_page);
     let list = Operation::get("/topics", "listTopics", "Lists topics, 50 per page.");
-    routes.api(list.query::<ListQuery>().returns::<TopicList>(), list_api);
+    routes.api(list.query::<ListQuery>().query::<Order>().returns::<TopicList>(), list_api);
     let settings = Operation::get("/topics/{name}/settings", "listTopicSettings", "Lists the settings of a topic.");
     routes.api(settings.returns::<Vec<Setting>>(), settings_api);
     partitions::register(routes);
@@ -50,24 +51,27 @@ struct ListQuery {
     page: Option<usize>,
     /// Which topics to list.
     show: Option<Show>,
-    /// Their order.
-    sort: Option<Sort>,
 }
 
 impl ListQuery {
-    fn url(&self, sort: &str) -> String {
-        urls::with_query("/topics", &[("q", &self.q), ("show", self.show.map_or("", Show::parameter)), ("sort", sort)])
+    fn url(&self) -> String {
+        urls::with_query("/topics", &[("q", &self.q), ("show", self.show.map_or("", Show::parameter))])
     }
 }
 
-async fn read_list(survey: &mut Survey<'_>, history: &History, query: &ListQuery) -> Result<TopicList, Problem> {
-    let (show, sort) = (query.show.unwrap_or_default(), query.sort.unwrap_or_default());
-    let (page, needs_all) = (rows(query.page, PAGE_TOPICS), (show, sort) != (Show::All, Sort::Name));
+async fn read_list(
+    survey: &mut Survey<'_>,
+    history: &History,
+    query: &ListQuery,
+    order: &Order,
+) -> Result<TopicList, Problem> {
+    let show = query.show.unwrap_or_default();
+    let (page, needs_all) = (rows(query.page, PAGE_TOPICS), show != Show::All || !order.is_default(&CRITERIA));
     let mut list = survey.topics(&query.q, if needs_all { Rows::ALL } else { page }).await?;
     history.complete_topics(survey, &mut list.topics, format::now_ms()).await?;
     if needs_all {
         list.topics.retain(|topic| show.includes(topic));
-        sort.apply(&mut list.topics);
+        order.apply(&CRITERIA, &mut list.topics)?;
         list.total = list.topics.len();
         list.topics = list.topics.into_iter().skip(page.skip).take(page.limit).collect();
     }
@@ -79,8 +83,9 @@ async fn list_api(
     caller: Caller,
     Extension(history): Extension<History>,
     Query(query): Query<ListQuery>,
+    Query(order): Query<Order>,
 ) -> Result<Json<TopicList>, Problem> {
-    read_list(&mut Survey::new(&mut *caller.client().await?), &history, &query).await.map(Json)
+    read_list(&mut Survey::new(&mut *caller.client().await?), &history, &query, &order).await.map(Json)
 }
 
 async fn list_page(
@@ -88,26 +93,25 @@ async fn list_page(
     caller: Caller,
     Extension(history): Extension<History>,
     Query(mut query): Query<ListQuery>,
+    Query(order): Query<Order>,
 ) -> Result<Page, Problem> {
     let mut client = caller.client().await?;
     let mut survey = Survey::new(&mut client);
-    let mut list = read_list(&mut survey, &history, &query).await?;
+    let mut list = read_list(&mut survey, &history, &query, &order).await?;
     // A page behind the end shows the last one.
     if list.topics.is_empty() && list.total > 0 {
         query.page = Some(list.total.div_ceil(PAGE_TOPICS));
-        list = read_list(&mut survey, &history, &query).await?;
+        list = read_list(&mut survey, &history, &query, &order).await?;
     }
     let allows_changes = console.options().allow_changes;
     let may_create = allows_changes && survey.cluster_rights().await?.allows(Right::Create);
-    let (show, sort) = (query.show.unwrap_or_default(), query.sort.unwrap_or_default());
-    let sort_urls = Sort::CHOICES.map(|(parameter, _)| query.url(parameter));
+    let show = query.show.unwrap_or_default();
     let content = html! {
         (missing(&list.missing))
         @if !list.topics.is_empty() {
             div {
-                (table(&list.topics, console.options().no_records).sortable(sort_urls, sort as usize))
-                @let url = query.url(query.sort.map_or("", Sort::parameter));
-                (Paging::new(query.page, PAGE_TOPICS, list.total).links(&url, "topic"))
+                (table(&list.topics, console.options().no_records).sort_links(order.links(&CRITERIA, &query.url())))
+                (Paging::new(query.page, PAGE_TOPICS, list.total).links(&order.url(&query.url()), "topic"))
             }
         } @else if show != Show::All {
             (empty_state("No topic matches", html! { a href="/topics" { "Show all topics" } }))
@@ -123,7 +127,7 @@ async fn list_page(
     };
     let actions = html! { @if may_create { a.button.primary href="/create-topic" { "Create topic" } } };
     Ok(Page::new(Section::Topics, "Topics").actions(actions).body(html! {
-        (search_form("/topics", "Search topics", &query.q, "topics", order::controls(show, sort)))
+        (search_form("/topics", "Search topics", &query.q, "topics", order::controls(show, &order)))
         (live("topics", REFRESH_SECONDS, content))
         // Brokers report no right on a name that does not exist.
         @if allows_changes && !may_create {

@@ -132,12 +132,14 @@ fn busiest(traffic: &ClusterTraffic, current: TrafficOrder) -> Html {
     }
     let topic_link = |topic: &str, name: &str| link(&urls::topic_page(topic, "partitions"), name);
     let topics = traffic.topics.iter().map(|row| ([topic_link(&row.topic, &row.topic)], Some(row.rates)));
-    let topics = rates_table("Busiest topics", [Column::long("Topic")], topics);
+    let topics =
+        rates_table("Busiest topics", [Column::long("Topic")], topics).partial(traffic.topics.len() >= DEFAULT_ROWS);
     let partitions = traffic.partitions.iter().map(|row| {
         let name = format!("{}-{}", row.topic, row.partition);
         ([topic_link(&row.topic, &name), optional(row.leader.map(broker_link))], Some(row.rates))
     });
-    let partitions = rates_table("Busiest partitions", [Column::long("Partition"), Column::text("Leader")], partitions);
+    let partitions = rates_table("Busiest partitions", [Column::long("Partition"), Column::text("Leader")], partitions)
+        .partial(traffic.partitions.len() >= DEFAULT_ROWS);
     html! {
         nav.tabs aria-label="Order" {
             @for (order, label, url) in ORDERS {
@@ -160,7 +162,7 @@ fn balancing(state: &Balancing) -> Html {
         p { (status(tone, &state.reason)) }
         @if let Some(text) = &state.message { p { (message(text)) } }
         @if !state.moves.is_empty() {
-            (Table::new("Recent moves", [Column::long("Move"), Column::text("Time")]).rows(rows))
+            (Table::new("Recent moves", [Column::long("Move"), Column::number("Time")]).rows(rows))
         }
     };
     section("Balancing", content)

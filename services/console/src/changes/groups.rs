@@ -120,7 +120,9 @@ fn preview(plan: &ResetPlan, input: &Input) -> Html {
             html! { span.muted { (effect) } },
         ]
     });
-    let numbers = ["Partition", "Old offset", "New offset", "Change"].map(Column::number);
+    let numbers = ["Partition", "Old offset", "New offset"].map(Column::number);
+    // The direction of a change is a word, so its number alone would give a wrong order.
+    let numbers = numbers.into_iter().chain([Column::number("Change").unsorted()]);
     let table = Table::new("Old and new offsets", [Column::long("Topic")].into_iter().chain(numbers)).rows(rows);
     html! {
         (running_members(&plan.members))
@@ -136,7 +138,7 @@ fn preview(plan: &ResetPlan, input: &Input) -> Html {
                 ("Read again", up_to(again)),
                 ("Skipped", up_to(plan.skipped.into())),
             ]))
-            (table)
+            (table.partial(plan.partitions.len() > MAX_PREVIEW_ROWS))
             @if plan.partitions.len() > MAX_PREVIEW_ROWS {
                 p.muted { "These are the first " (MAX_PREVIEW_ROWS) " partitions. The reset changes all of them." }
             }
@@ -166,7 +168,7 @@ fn running_members(members: &[Member]) -> Html {
                     "The group has " (count(members.len(), "running member")) ". "
                     "The brokers refuse the change until it has none."
                 }))
-                (table)
+                (table.partial(members.len() > MAX_MEMBERS))
             }))
         }
     }

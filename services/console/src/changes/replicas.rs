@@ -115,7 +115,7 @@ async fn load_move(client: &mut Client, input: &mut Input) -> Result<Context, Er
         details: html! {
             (section("This topic on the running brokers", Table::new("Running brokers", columns).rows(rows)))
             (section("Replicas now", html! {
-                (placement)
+                (placement.partial(partitions.len() > MAX_LISTED))
                 @if partitions.len() > MAX_LISTED {
                     @let url = urls::topic_page(input.get("name"), "partitions");
                     p { a href=(url) { "All " (count(partitions.len(), "partition")) } }

@@ -348,7 +348,7 @@ fn members(group: &Group) -> Html {
         ]
     });
     html! {
-        (Table::new("Members", columns).rows(rows))
+        (Table::new("Members", columns).rows(rows).partial(members.len() > SHOWN_MEMBERS))
         @if members.len() > SHOWN_MEMBERS {
             p.muted { "The first " (SHOWN_MEMBERS) " of " (format::count(members.len(), "member")) }
         }

@@ -11,35 +11,51 @@ use crate::{format, urls};
 pub(crate) struct Column<'a> {
     label: &'a str,
     class: Option<&'static str>,
+    is_sortable: bool,
 }
 
 impl<'a> Column<'a> {
     /// Text that breaks between words, such as a state.
     pub(crate) fn text(label: &'a str) -> Self {
-        Self { label, class: None }
+        Self { label, class: None, is_sortable: true }
     }
 
     /// Names, values and sentences of any length. They break anywhere, and have a line of their own on a narrow screen.
     /// The first column is always like this.
     pub(crate) fn long(label: &'a str) -> Self {
-        Self { label, class: Some("long") }
+        Self { class: Some("long"), ..Self::text(label) }
     }
 
-    /// Aligned at the right, and never broken.
+    /// Aligned at the right, and never broken. `sort.js` understands the numbers, sizes and durations of `format`.
     pub(crate) fn number(label: &'a str) -> Self {
-        Self { label, class: Some("number") }
+        Self { class: Some("number"), ..Self::text(label) }
+    }
+
+    /// For a column without a useful order, such as one with buttons.
+    pub(crate) fn unsorted(self) -> Self {
+        Self { is_sortable: false, ..self }
     }
 }
 
+/// The header of a column by which the server sorts.
+#[derive(Debug)]
+pub(crate) struct SortLink {
+    /// The label of the column.
+    pub(crate) label: &'static str,
+    pub(crate) url: String,
+    /// `ascending` or `descending`, if the list is sorted by this column.
+    pub(crate) direction: Option<&'static str>,
+}
+
 /// A table. On a narrow screen each row becomes a block, in which the cells have their labels. The keys `j` and `k`
-/// move between the first links of the rows.
+/// move between the first links of the rows. `sort.js` sorts the rows, unless the table has [`Self::sort_links`].
 #[derive(Debug)]
 pub(crate) struct Table<'a> {
     caption: &'a str,
     columns: Vec<Column<'a>>,
     rows: Vec<Html>,
-    sort_urls: Vec<String>,
-    sorted_column: Option<usize>,
+    sort_links: Vec<SortLink>,
+    is_partial: bool,
 }
 
 impl<'a> Table<'a> {
@@ -49,21 +65,28 @@ impl<'a> Table<'a> {
             caption,
             columns: columns.into_iter().collect(),
             rows: Vec::new(),
-            sort_urls: Vec::new(),
-            sorted_column: None,
+            sort_links: Vec::new(),
+            is_partial: false,
         }
     }
 
-    /// Makes links of the first headers. The first column sorts in ascending order, the others in descending order.
-    pub(crate) fn sortable(self, urls: impl Into<Vec<String>>, sorted_column: usize) -> Self {
-        Self { sort_urls: urls.into(), sorted_column: Some(sorted_column), ..self }
+    /// Turns headers into links, for a list that the server sorts.
+    pub(crate) fn sort_links(self, sort_links: Vec<SortLink>) -> Self {
+        Self { sort_links, ..self }
     }
 
-    fn header(&self, index: usize, column: Column<'_>) -> Html {
-        let order = (self.sorted_column == Some(index)).then_some(if index == 0 { "ascending" } else { "descending" });
+    /// Says whether the table leaves rows out, so that sorting can warn about it. [`Paging::links`] beside the table has
+    /// the same effect.
+    pub(crate) fn partial(self, is_partial: bool) -> Self {
+        Self { is_partial, ..self }
+    }
+
+    fn header(&self, column: Column<'_>) -> Html {
+        let link = self.sort_links.iter().find(|link| link.label == column.label);
         html! {
-            th scope="col" class=[column.class] aria-sort=[order] {
-                @if let Some(url) = self.sort_urls.get(index) { a href=(url) { (column.label) } } @else { (column.label) }
+            th scope="col" class=[column.class] aria-sort=[link.and_then(|link| link.direction)]
+                data-unsorted[!column.is_sortable] {
+                @if let Some(link) = link { a href=(link.url) { (column.label) } } @else { (column.label) }
             }
         }
     }
@@ -95,9 +118,9 @@ impl<'a> Table<'a> {
 impl ToHtml for Table<'_> {
     fn append_html_to(&self, output: &mut maud::Output) {
         output.push(html! {
-            table.table {
+            table.table data-sortable[self.sort_links.is_empty()] data-partial[self.is_partial] {
                 caption.unseen { (self.caption) }
-                thead { tr { @for (index, column) in self.columns.iter().enumerate() { (self.header(index, *column)) } } }
+                thead { tr { @for column in &self.columns { (self.header(*column)) } } }
                 tbody { @for row in &self.rows { (row) } }
             }
         });
@@ -128,7 +151,7 @@ impl Paging {
         let Range { start, end } = self.range();
         let page = |page: usize| urls::with_query(url, &[("page", &page.to_string())]);
         html! {
-            div.paging {
+            div.paging data-partial[self.total > self.size] {
                 span data-summary {
                     @if self.total > self.size { (format::number(start + 1)) "–" (format::number(end)) " of " }
                     (format::count(self.total, noun))

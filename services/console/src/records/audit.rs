@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use axum::extract::{Query, State};
 use axum::http::StatusCode;
-use maud::{Html, ToHtml as _, html};
+use maud::{Html, html};
 use odradek_admin::Error;
 use odradek_admin::audit::{self, AuditEvent, AuditEvents, AuditFilter, EVENT_TYPES, Unavailable};
 use odradek_admin::records::TopicMask;
@@ -117,7 +117,7 @@ async fn page(
         @if !is_complete && events.len() < MAX_EVENTS {
             (notice(Tone::Warning, "The search ran out of time before it reached the oldest event. The command below has no timeout."))
         }
-        @if events.is_empty() { (empty_state("No event found", HOW_EVENTS_MATCH)) } @else { (table(&events)) }
+        @if events.is_empty() { (empty_state("No event found", HOW_EVENTS_MATCH)) } @else { (table(&events).partial(!is_complete)) }
         @if !is_complete && events.len() == MAX_EVENTS {
             p.muted { "These are the newest " (MAX_EVENTS) " events. Narrow the search to find older ones." }
         }
@@ -146,7 +146,7 @@ fn form(filter: &AuditFilter, error: Option<&Error>) -> Html {
     }
 }
 
-fn table(events: &[AuditEvent]) -> Html {
+fn table(events: &[AuditEvent]) -> Table<'static> {
     let rows = events.iter().map(|event| {
         let (kind, name) = event.resource();
         [
@@ -167,7 +167,7 @@ fn table(events: &[AuditEvent]) -> Html {
         Column::long("Resource"),
         Column::long("Result"),
     ];
-    Table::new("Audit events", columns).rows(rows).to_html()
+    Table::new("Audit events", columns).rows(rows)
 }
 
 /// A name that links to its own events.

@@ -140,7 +140,7 @@ async fn page(
             @if peeked.records.is_empty() {
                 (empty_state("No dead letters found", "Letters that were redriven or purged are not listed."))
             } @else {
-                (table(&peeked.records))
+                (table(&peeked.records).partial(peeked.has_more))
             }
             @if peeked.has_more { p.muted { "The topic holds further records that this page has not examined." } }
             @if !peeked.records.is_empty() { (section("Redrive", redrive_form(&console, &selection))) }

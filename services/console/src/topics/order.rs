@@ -1,28 +1,23 @@
 // SPDX-License-Identifier: Apache-2.0
 //! Selects the topics that the list shows, and sorts them.
-use std::cmp::Reverse;
-
 use maud::{Html, html};
 use odradek_admin::overview::TopicSummary;
 use schemars::JsonSchema;
 use serde::Deserialize;
 
 use crate::html::Field;
+use crate::order::{Criterion, Order};
 
-/// The sort order of topics. Unless sorted by name, the largest or worst value comes first and unknown values last.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize, JsonSchema)]
-#[serde(rename_all = "lowercase")]
-#[schemars(inline)]
-pub(super) enum Sort {
-    #[default]
-    Name,
-    State,
-    Partitions,
-    Replicas,
-    Records,
-    Size,
-    Rate,
-}
+/// The columns by which topics are sorted. By state, partitions without a leader come before all others.
+pub(super) const CRITERIA: [Criterion<TopicSummary>; 7] = [
+    Criterion::text("name", "Topic", |topic| Some(&topic.name)),
+    Criterion::number("state", "State", |topic| Some(topic.offline as f64 * 1e9 + topic.under_replicated as f64)),
+    Criterion::number("partitions", "Partitions", |topic| Some(topic.partitions as f64)),
+    Criterion::number("replicas", "Replicas", |topic| Some(topic.replicas as f64)),
+    Criterion::number("records", "Records", |topic| Some(topic.records? as f64)),
+    Criterion::number("size", "Size", |topic| Some(topic.bytes? as f64)),
+    Criterion::number("rate", "Records/s", |topic| topic.records_per_second),
+];
 
 /// `problems` are partitions without a leader and replicas that are not in sync.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize, JsonSchema)]
@@ -34,37 +29,6 @@ pub(super) enum Show {
     Problems,
     Nonempty,
     Empty,
-}
-
-impl Sort {
-    /// Parameter and label, in the order of the variants and of the table's columns.
-    pub(super) const CHOICES: [(&str, &str); 7] = [
-        ("name", "Topic"),
-        ("state", "State"),
-        ("partitions", "Partitions"),
-        ("replicas", "Replicas"),
-        ("records", "Records"),
-        ("size", "Size"),
-        ("rate", "Records/s"),
-    ];
-
-    pub(super) fn parameter(self) -> &'static str {
-        Self::CHOICES[self as usize].0
-    }
-
-    /// `topics` are ordered by name, and equal ones stay so.
-    pub(super) fn apply(self, topics: &mut [TopicSummary]) {
-        let rate = |topic: &TopicSummary| topic.records_per_second.unwrap_or(-1.0);
-        match self {
-            Self::Name => {}
-            Self::State => topics.sort_by_key(|topic| Reverse((topic.offline, topic.under_replicated))),
-            Self::Partitions => topics.sort_by_key(|topic| Reverse(topic.partitions)),
-            Self::Replicas => topics.sort_by_key(|topic| Reverse(topic.replicas)),
-            Self::Records => topics.sort_by_key(|topic| Reverse(topic.records)),
-            Self::Size => topics.sort_by_key(|topic| Reverse(topic.bytes)),
-            Self::Rate => topics.sort_by(|one, other| rate(other).total_cmp(&rate(one))),
-        }
-    }
 }
 
 impl Show {
@@ -87,10 +51,10 @@ impl Show {
     }
 }
 
-/// A narrow screen has no column headers to click on.
-pub(super) fn controls(show: Show, sort: Sort) -> Html {
+/// The fields beside the search.
+pub(super) fn controls(show: Show, order: &Order) -> Html {
     html! {
         (Field::select("show", "Show", show.parameter(), &Show::CHOICES))
-        (Field::select("sort", "Sort by", sort.parameter(), &Sort::CHOICES))
+        (order.field(&CRITERIA))
     }
 }

@@ -158,7 +158,7 @@ fn picture(topic: &TopicPartitions) -> Html {
     let labels = [&["Start offset", "End offset"][..], sizes, &["Records/s"]].concat();
     html! {
         div.replicas role="region" aria-label="Partitions" tabindex="0" {
-            table {
+            table data-sortable {
                 caption.unseen { "Replicas by broker" }
                 thead { tr {
                     th scope="col" { "Partition" }

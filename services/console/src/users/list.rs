@@ -138,6 +138,7 @@ fn account_table(accounts: &[(String, Account<'_>)], owners: &Owners) -> Html {
             html! { @if account.has_quota { "yes" } @else { span.muted { (NONE) } } },
         ]
     });
-    let columns = [Column::long("Account"), Column::long("Login"), Column::number("ACLs"), Column::number("Quota")];
+    let columns =
+        [Column::long("Account"), Column::long("Login"), Column::number("ACLs"), Column::number("Quota").unsorted()];
     Table::new("Accounts", columns).rows(rows).to_html()
 }

@@ -88,7 +88,7 @@ pub(super) fn access_table(caption: &str, first: &str, entries: &[Access], name:
         };
         [name(entry), allowed, operations(&entry.denied), host(&entry.host)]
     });
-    html! { (Table::new(caption, columns).rows(rows)) (left_out(entries.len())) }
+    html! { (Table::new(caption, columns).rows(rows).partial(entries.len() > MAX_ROWS)) (left_out(entries.len())) }
 }
 
 pub(super) fn acl_table(acls: &[&Acl], may_change: bool) -> Html {
@@ -99,7 +99,9 @@ pub(super) fn acl_table(acls: &[&Acl], may_change: bool) -> Html {
         Column::long("Resource"),
         Column::text("From host"),
     ];
-    let mut table = Table::new("ACLs", columns.into_iter().chain(may_change.then(|| Column::number("Change"))));
+    let mut table =
+        Table::new("ACLs", columns.into_iter().chain(may_change.then(|| Column::number("Change").unsorted())))
+            .partial(acls.len() > MAX_ROWS);
     for acl in acls.iter().take(MAX_ROWS) {
         let tone = if acl.permission == Permission::Allow { Tone::Good } else { Tone::Bad };
         let Acl { permission, operation, resource_type, pattern_type, resource_name, .. } = acl;
@@ -154,7 +156,7 @@ pub(super) fn quota_table(quotas: &[&Quota]) -> Html {
         let others: Vec<String> = others.map(|(name, limit)| format!("{name}={limit}")).collect();
         [entity, produce, consume, html! { @if others.is_empty() { span.muted { (NONE) } } (others.join(", ")) }]
     });
-    let table = Table::new("Quotas", columns).rows(rows).to_html();
+    let table = Table::new("Quotas", columns).rows(rows).partial(quotas.len() > MAX_ROWS).to_html();
     html! { (table) (left_out(quotas.len())) p.hint { "Each limit applies on each broker." } }
 }
 
