@@ -76,7 +76,7 @@ fn jobs_that_a_trim_removes_are_counted_with_and_without_workers() {
     trim("8");
     dev.ok(&["group", "reset", "q", "--to=end", "--yes"]);
     assert_has(&dev.ok(&["group", "describe", "q"]), "a trim has removed: 5");
-    assert_has(&Console::of(&dev).get("/group?name=q", NOTHING).body, "Removed</dt><dd>5<");
+    assert_has(&Console::of(&dev).get("/group?name=q", NOTHING).body, "Deleted unfinished</dt><dd>5<");
 }
 
 #[test]

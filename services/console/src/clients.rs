@@ -39,7 +39,7 @@ const CRITERIA: [Criterion<ConnectedClient>; 9] = [
 
 pub(crate) fn register(routes: &mut Routes) {
     routes.page("/clients", list_page);
-    let list = Operation::get("/clients", "listClients", "Lists the connected clients with their figures.");
+    let list = Operation::get("/clients", "listClients", "Lists the connected clients with their metrics and groups.");
     routes.api(list.query::<ClientQuery>().query::<Order>().returns::<ClientList>(), list_api);
 }
 
@@ -56,7 +56,10 @@ struct PageQuery {
 }
 
 async fn read(caller: &Caller, query: &ClientQuery, order: &Order) -> Result<ClientList, Problem> {
-    let mut list = Survey::new(&mut *caller.client().await?).clients(&query.q).await?;
+    let mut client = caller.client().await?;
+    let mut survey = Survey::new(&mut client);
+    let mut list = survey.clients(&query.q).await?;
+    survey.add_groups(&mut list).await;
     order.apply(&CRITERIA, &mut list.clients)?;
     Ok(list)
 }
@@ -109,11 +112,12 @@ fn table(clients: &[ConnectedClient]) -> Table<'static> {
             html! {
                 bdi { (client.client_id) }
                 div.muted { (client.host) ", " (format::count(client.connections, "connection")) }
+                (groups(client.groups.as_deref().unwrap_or_default()))
             },
-            html! { bdi { (client.account) } },
+            html! { bdi.account { (client.account) } },
             html! {
                 (library(client.library.as_deref(), client.version.as_deref()))
-                @if client.uses_legacy_produce { div { (link(&url("legacy", false), "legacy producer")) } }
+                @if client.uses_legacy_produce { div { (link(&url("legacy"), "legacy producer")) } }
             },
             latency(figures.produce_latency_ms, figures.max_produce_latency_ms),
             latency(figures.fetch_latency_ms, figures.max_fetch_latency_ms),
@@ -124,6 +128,17 @@ fn table(clients: &[ConnectedClient]) -> Table<'static> {
         ]
     });
     Table::new("Clients", names.into_iter().chain(numbers)).rows(rows)
+}
+
+fn groups(names: &[String]) -> Html {
+    html! {
+        @if !names.is_empty() {
+            div.muted {
+                "member of "
+                @for (index, name) in names.iter().enumerate() { @if index > 0 { ", " } (link(&urls::group(name), name)) }
+            }
+        }
+    }
 }
 
 fn latency(average: Option<f64>, longest: Option<f64>) -> Html {

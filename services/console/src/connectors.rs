@@ -128,7 +128,7 @@ async fn connector_page(
     };
     let command = Command::new("connector describe").argument(&name).option("--namespace", &connector.namespace);
     let body =
-        html! { (live("connector", REFRESH_SECONDS, content)) (copyable("CLI equivalent", &command.to_string())) };
+        html! { (live("connector", REFRESH_SECONDS, content)) (copyable("CLI equivalent", command.to_string())) };
     Ok(Page::new(Section::Connectors, name).crumb("Connectors", "/connectors").body(body))
 }
 

@@ -125,7 +125,7 @@ pub(crate) fn live(id: &str, seconds: u32, content: impl ToHtml) -> Html {
 }
 
 /// Text to copy, such as YAML, with a label and a button.
-pub(crate) fn copyable(label: &str, text: &str) -> Html {
+pub(crate) fn copyable(label: &str, text: impl ToHtml) -> Html {
     html! {
         div.copyable {
             div { span { (label) } button.small.scripted type="button" data-copy { "Copy" } }
@@ -141,7 +141,7 @@ pub(crate) fn command_line(options: &Options, command: Command) -> String {
 
 /// The box with the command that does the same as a page or a form.
 pub(crate) fn command(options: &Options, command: Command) -> Html {
-    copyable("CLI equivalent", &command_line(options, command))
+    copyable("CLI equivalent", command_line(options, command))
 }
 
 /// Stands in place of a form for an object that belongs to a resource.

@@ -20,6 +20,7 @@ mod changes;
 mod chart;
 mod clients;
 mod cluster_list;
+mod colours;
 mod confirmation;
 mod connectors;
 mod format;

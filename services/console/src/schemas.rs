@@ -21,7 +21,7 @@ use crate::problem::Problem;
 use crate::routes::{Operation, Routes};
 use crate::session::Caller;
 use crate::state::Console;
-use crate::{format, urls};
+use crate::{colours, format, urls};
 use difference::{LineChange, SchemaLine};
 
 /// Subjects on a page. Each takes a request to the registry.
@@ -176,7 +176,7 @@ async fn subject_page(
         @if let Some((from, lines)) = changes.filter(|(from, _)| from != version) {
             (section(&format!("Changes from version {from} to {version}"), marked(&lines)))
         }
-        (copyable(&format!("Version {version}"), &definition.indented()))
+        (copyable(&format!("Version {version}"), colours::schema(&definition.indented())))
         (command(console.options(), describe.option("--registry", registry.urls())))
     }))
 }

@@ -15,6 +15,8 @@ use crate::Error;
 
 /// The entries in the lists of all brokers together: 3 MB with usual names, and 25 MB with the longest ones.
 const MAX_ENTRIES: usize = 20_000;
+/// The groups of one client. A program has a few, but all programs of a host may share their library's default id.
+const MAX_CLIENT_GROUPS: usize = 10;
 
 /// The connected clients.
 #[derive(Clone, Debug, Default, Serialize, JsonSchema)]
@@ -52,6 +54,10 @@ pub struct ConnectedClient {
     pub uses_legacy_produce: bool,
     /// What the client has recently reported.
     pub figures: ClientFigures,
+    /// The first 10 groups that have a member with this client id and host, of those that the account may describe. Absent
+    /// if the groups were not read.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub groups: Option<Vec<String>>,
 }
 
 /// What a client has measured. A value is null if the client does not report it, and the highest one if several
@@ -138,7 +144,11 @@ impl Survey<'_> {
             if !list.is_supported {
                 self.note("Clients are missing: Apache Kafka does not list them.".into());
             } else if !list.has_subscription {
-                self.note("Latencies, errors and lag are missing: clients send their metrics only after you set client.metrics.enable=true, or spec.clientMetrics in a Cluster.".into());
+                self.note(
+                    "Latency, errors, retries and lag are missing, because client metrics are turned off. To turn them on, \
+                     set client.metrics.enable=true on the brokers, or spec.clientMetrics in a Cluster."
+                        .into(),
+                );
             }
             if list.is_restricted {
                 self.note(
@@ -155,6 +165,30 @@ impl Survey<'_> {
         }
         let clients = merge(&entries);
         Ok(ClientList { libraries: libraries(&clients), clients, missing: self.missing.clone() })
+    }
+
+    /// Adds the groups to a result of [`Self::clients`]. Brokers do not report the group of a connection, so a client is
+    /// recognised by its id and host among the members of the groups.
+    pub async fn add_groups(&mut self, list: &mut ClientList) {
+        if list.clients.is_empty() {
+            return;
+        }
+        let mut groups = self.list_groups("").await.groups;
+        self.read_members(&mut groups).await;
+        let mut by_client: BTreeMap<(&str, &str), Vec<String>> = BTreeMap::new();
+        for group in &groups {
+            for member in group.members.iter().flatten() {
+                let names = by_client.entry((&member.client, &member.host)).or_default();
+                if names.len() < MAX_CLIENT_GROUPS && names.last() != Some(&group.name) {
+                    names.push(group.name.clone());
+                }
+            }
+        }
+        for client in &mut list.clients {
+            let names = by_client.get(&(client.client_id.as_str(), client.host.as_str()));
+            client.groups = Some(names.cloned().unwrap_or_default());
+        }
+        list.missing.clone_from(&self.missing);
     }
 }
 

@@ -291,7 +291,7 @@ impl Survey<'_> {
     }
 
     /// Only a broker that has listed a group of a type gets the request for that type, which others may not support.
-    async fn read_members(&mut self, groups: &mut [Group]) {
+    pub(super) async fn read_members(&mut self, groups: &mut [Group]) {
         let names = |group_type: &str| {
             let mut names: BTreeMap<i32, Vec<Text>> = BTreeMap::new();
             for group in groups.iter().filter(|group| !group.denied && group.group_type == group_type) {

@@ -35,8 +35,8 @@ impl BucketConflict {
     /// The risks that a person must know before approving an adoption.
     pub const ADOPTION_WARNING: &str = "First stop the producers, and any other cluster with the same id. Where the \
         bucket is ahead of this cluster, its records replace those that this cluster has written at the same offsets, \
-        and the replaced records are lost. Records that the other cluster has deleted are deleted here too. Schemas \
-        do not return, so import the lost ones with their ids before you register others. This choice also gives \
+        and the replaced records are lost. Records that the other cluster has deleted are deleted here too. Lost \
+        schemas do not come back, so import them with their ids before you register others. This choice also gives \
         up the newer backup of the topics that are not tiered; to keep it, restore a new cluster with restoreFrom. \
         If this cluster is the original and has lost nothing, run \
         `odradek tiered-storage resolve-conflict --keep cluster` instead.";

@@ -10,7 +10,7 @@ use crate::html::{Column, Table, link, section};
 use crate::measurements::optional;
 use crate::{format, urls};
 
-const LABELS: [&str; 6] = ["Waiting", "Locked", "Delayed", "Dead", "Removed", "Oldest job"];
+const LABELS: [&str; 6] = ["Waiting", "Locked", "Delayed", "Dead", "Deleted unfinished", "Oldest job"];
 
 /// In the order of [`LABELS`].
 fn cells(jobs: Option<Jobs>) -> impl Iterator<Item = Html> {

@@ -8,6 +8,7 @@ use std::hash::{BuildHasher as _, RandomState};
 use odradek_admin::overview::Sample;
 
 use super::series::{Curve, Series};
+use super::traffic::belongs_to_brokers;
 
 /// Their table has 131,072 entries of 25 bytes: 3.3 MB. A larger cluster has no rate.
 const MAX_PARTITIONS: usize = 100_000;
@@ -29,7 +30,7 @@ impl Growth {
             return;
         }
         let mut total = None;
-        for (topic, sizes) in &sample.sizes {
+        for (topic, sizes) in sample.sizes.iter().filter(|(topic, _)| !belongs_to_brokers(topic)) {
             for (index, (size, end)) in sizes.iter().zip(sample.ends.get(topic).into_iter().flatten()).enumerate() {
                 let Some(size) = *size else { continue };
                 let key = self.hasher.hash_one((topic, index, end.leader));

@@ -224,7 +224,9 @@ impl TopicLag {
             Some(time) if time.ms >= LAGGING_MS => {
                 self.milliseconds.add(now, time.ms as f64);
                 let or_earlier = time.source == LagSource::LowerBound;
-                self.since.get_or_insert(Since { timestamp: now - time.ms, or_earlier });
+                // The duration of the lag is shown beside the lag in time, and must not be the shorter of the two.
+                let latest = Since { timestamp: now - time.ms, or_earlier };
+                self.since = self.since.into_iter().chain([latest]).min_by_key(|since| since.timestamp);
             }
             time if is_complete => {
                 if let Some(time) = time {

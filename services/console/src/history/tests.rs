@@ -166,6 +166,34 @@ fn rates_count_only_visible_topics() {
 }
 
 #[test]
+fn offset_commits_count_for_their_topic_but_not_in_the_totals() {
+    let (history, topics) = (History::default(), ["__consumer_offsets", "orders"]);
+    for step in 0..2 {
+        let ends =
+            topics.map(|name| (name.to_owned(), vec![PartitionEnd { leader: Some(1), offset: Some(120 * step) }]));
+        history.add(START + step * INTERVAL_MS, &Sample { ends: ends.into(), ..Sample::default() });
+    }
+    let (now, brokers) = (START + INTERVAL_MS, vec![Broker { id: 1, state: BrokerState::Up, ..Broker::default() }]);
+    let mut health = Health { topic_names: names(&topics), brokers, ..Health::default() };
+    history.complete_health(&mut health, now);
+    assert_eq!([health.records_per_second, health.brokers[0].records_per_second], [Some(4.0); 2]);
+    assert_eq!(history.traffic(&health, now, HOUR_MS).unwrap().points, [(now, 4.0)]);
+    assert_eq!(history.rates(topics[0], now, [(0, Some(120))]), [Some(4.0)]);
+}
+
+#[test]
+fn a_group_has_lagged_for_at_least_its_lag_in_time() {
+    let history = History::default();
+    // The second sample finds an older record, as with timestamps that producers set.
+    for (step, ms) in [(0, 17 * 60_000), (1, 67 * 60_000)] {
+        let mut lagging = group("billing", &[("orders", step, 10)]);
+        lagging.partitions[0].lag_time = Some(LagTime { ms, source: LagSource::Record });
+        history.add(START + step * INTERVAL_MS, &Sample { groups: vec![lagging], ..Sample::default() });
+    }
+    assert_eq!(history.lagging_in(&names(&["orders"]))[0].1.timestamp, START + INTERVAL_MS - 67 * 60_000);
+}
+
+#[test]
 fn only_a_broker_that_responds_has_a_rate() {
     let history = History::default();
     for step in 0..2 {

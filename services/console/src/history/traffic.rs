@@ -1,10 +1,13 @@
 // SPDX-License-Identifier: Apache-2.0
 //! Derives records per second from the end offsets of all partitions in successive samples.
+//!
+//! The totals of the cluster and of each broker leave out the brokers' own topics. Otherwise each offset commit would
+//! count as a record.
 
 use std::collections::{BTreeMap, HashMap};
 
 use odradek_admin::overview::{BrokerState, Health, PartitionEnd};
-use odradek_model::Offset;
+use odradek_model::{Offset, TopicName};
 
 use super::series::{Curve, Series};
 
@@ -51,7 +54,7 @@ impl Traffic {
             topics.insert(name.clone(), partitions.collect());
         }
         (self.is_cut, self.time, self.topics) = (topics.len() < ends.len(), now, topics);
-        if let Some(total) = sum(self.topics.values().flatten()).filter(|_| !self.is_cut) {
+        if let Some(total) = sum(self.counted(self.topics.keys().map(String::as_str))).filter(|_| !self.is_cut) {
             self.total.add(now, total);
         }
     }
@@ -73,7 +76,7 @@ impl Traffic {
             health.missing.push("Records/s is missing: the cluster has too many partitions.".to_owned());
             return;
         }
-        let visible = || health.topic_names.iter().filter_map(|name| self.topics.get(name)).flatten();
+        let visible = || self.counted(health.topic_names.iter().map(String::as_str));
         let mut by_leader: HashMap<i32, f64> = HashMap::new();
         for (leader, rate) in visible().filter_map(|partition| Some((partition.leader, partition.rate?))) {
             *by_leader.entry(leader).or_default() += f64::from(rate);
@@ -86,8 +89,12 @@ impl Traffic {
 
     /// Records a second in those partitions of these topics that a broker leads.
     pub(super) fn rate_of_leader<'a>(&self, broker: i32, topics: impl Iterator<Item = &'a str>) -> Option<f64> {
-        let partitions = topics.filter_map(|name| self.topics.get(name)).flatten();
-        sum(partitions.filter(|partition| partition.leader == broker)).filter(|_| !self.is_cut)
+        sum(self.counted(topics).filter(|partition| partition.leader == broker)).filter(|_| !self.is_cut)
+    }
+
+    /// The partitions of these topics that count in a total.
+    fn counted<'a>(&self, topics: impl Iterator<Item = &'a str>) -> impl Iterator<Item = &Partition> {
+        topics.filter(|name| !belongs_to_brokers(name)).filter_map(|name| self.topics.get(name)).flatten()
     }
 
     /// The rate of the cluster over time. It is the sum of all topics, so it needs Describe on all of them.
@@ -95,6 +102,11 @@ impl Traffic {
         let sees_all = visible.iter().filter(|name| self.topics.contains_key(*name)).count() == self.topics.len();
         sees_all.then(|| self.total.curve(now, span_ms))
     }
+}
+
+/// Whether the brokers write the records of this topic themselves.
+pub(super) fn belongs_to_brokers(topic: &str) -> bool {
+    topic.starts_with("__") && TopicName::new(topic).is_ok_and(|name| name.belongs_to_brokers())
 }
 
 fn sum<'a>(partitions: impl Iterator<Item = &'a Partition>) -> Option<f64> {

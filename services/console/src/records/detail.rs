@@ -7,7 +7,7 @@ use axum::response::{IntoResponse as _, Response};
 use bytes::Bytes;
 use maud::{Html, html};
 use odradek_admin::acl::Operation;
-use odradek_admin::records::{self, Masked, Record, RecordId, Token, TopicMask, WriterSchema};
+use odradek_admin::records::{self, Masked, Record, RecordId, TopicMask, WriterSchema};
 use odradek_admin::topic_name;
 use odradek_model::{TopicName, TopicPartition};
 use odradek_service::Permit;
@@ -22,14 +22,12 @@ use crate::layout::{Page, Section};
 use crate::problem::Problem;
 use crate::session::Caller;
 use crate::state::Console;
-use crate::{format, urls};
+use crate::{colours, format, urls};
 
 /// A key or a value up to this size is shown whole. A browser needs about 100 ms to lay it out.
 const WHOLE_BYTES: usize = 256 << 10;
 /// What is shown of a larger one, and as hex.
 const START_BYTES: usize = 1024;
-/// Larger JSON has no colours: this size can already have 13,000 elements.
-const COLOURED_BYTES: usize = 64 << 10;
 /// Headers on a page. The preview of a record can have thousands.
 const MAX_HEADERS: usize = 200;
 
@@ -191,7 +189,7 @@ fn part(label: &str, content: Option<Content>, schema: Option<WriterSchema>, top
             // Browsers drop one line break at the start.
             pre id=(id) dir="ltr" data-field=[text.map(|_| &name)] {
                 "\n"
-                @if let Some(json) = &json { (coloured(json)) }
+                @if let Some(json) = &json { (colours::json(json)) }
                 @else if let Some(text) = text { (text) }
                 @else { (content::hex_dump(start)) }
             }
@@ -200,22 +198,6 @@ fn part(label: &str, content: Option<Content>, schema: Option<WriterSchema>, top
                     summary { "The " (name) " in hex" @if has_more_bytes { " (first KiB)" } }
                     pre { (content::hex_dump(start)) }
                 }
-            }
-        }
-    }
-}
-
-fn coloured(json: &str) -> Html {
-    if json.len() > COLOURED_BYTES {
-        return html! { (json) };
-    }
-    html! {
-        @for (token, piece) in records::tokens(json) {
-            @match token {
-                Token::Name => span.json-name { (piece) },
-                Token::String => span.json-string { (piece) },
-                Token::Literal => span.json-literal { (piece) },
-                Token::Punctuation => (piece),
             }
         }
     }

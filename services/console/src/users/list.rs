@@ -138,7 +138,6 @@ fn account_table(accounts: &[(String, Account<'_>)], owners: &Owners) -> Html {
             html! { @if account.has_quota { "yes" } @else { span.muted { (NONE) } } },
         ]
     });
-    let columns =
-        [Column::long("Account"), Column::long("Login"), Column::number("ACLs"), Column::number("Quota").unsorted()];
+    let columns = [Column::long("Account"), Column::long("Login"), Column::number("ACLs"), Column::text("Quota")];
     Table::new("Accounts", columns).rows(rows).to_html()
 }
