@@ -23,13 +23,18 @@ impl Console {
     /// `command` is the program with its environment.
     pub(crate) fn start_with(mut command: Command, config: &Path, arguments: &[&str], log: Stdio) -> Self {
         command.args(["console", "--listen", "127.0.0.1:0", "--command-config"]).arg(config).args(arguments);
+        Self::spawn(command, log)
+    }
+
+    /// `command` is `odradek console` with all of its arguments.
+    pub(crate) fn spawn(mut command: Command, log: Stdio) -> Self {
         // Otherwise glibc keeps large freed buffers for each thread, and the peak depends on the number of cores.
         command.env("MALLOC_MMAP_THRESHOLD_", "1048576");
         let mut child =
             command.env_remove("ODRADEK_BOOTSTRAP_SERVER").stdout(Stdio::piped()).stderr(log).spawn().unwrap();
         let mut line = String::new();
         BufReader::new(child.stdout.take().unwrap()).read_line(&mut line).unwrap();
-        Self { child: Some(child), address: line.trim().rsplit_once("://").expect(&line).1.to_owned() }
+        Self { child: Some(child), address: line.trim().split('/').nth(2).expect(&line).to_owned() }
     }
 
     pub(crate) fn of(dev: &Dev) -> Self {

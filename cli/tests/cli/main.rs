@@ -10,6 +10,7 @@ mod cluster;
 mod connectors;
 mod console;
 mod console_backup;
+mod console_clusters;
 mod console_pages;
 mod console_records;
 mod console_start;

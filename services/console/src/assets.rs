@@ -97,6 +97,16 @@ mod tests {
     }
 
     #[test]
+    fn no_script_or_style_has_a_url_that_ignores_the_path_of_the_console() {
+        for (name, content) in FILES {
+            let starts = ["\"/", "`/", "url(/"].into_iter().flat_map(|start| content.split(start).skip(1));
+            // `/tail` is the end of a URL.
+            let mut paths = starts.filter(|rest| rest.starts_with(char::is_alphabetic) && !rest.starts_with("tail\""));
+            assert_eq!(paths.next().and_then(|rest| rest.lines().next()), None, "{name}");
+        }
+    }
+
+    #[test]
     fn only_one_script_turns_text_into_html() {
         for (name, content) in FILES {
             assert_eq!(content.matches("createPolicy").count(), usize::from(*name == "parts.js"), "{name}");

@@ -221,7 +221,8 @@ WITH_CLIENTS = [
     Check("check-migration", "make check-migration", 10, days=14, **CLIENTS),
     *target("check-console", {
         "pages": part(
-            "make check-console ARGS='first-day first-day-kafka shop hostile accounts accounts-kafka layout failures clients'",
+            "make check-console ARGS='first-day first-day-kafka shop hostile accounts accounts-kafka layout failures clients "
+            "clusters tables'",
             20, build="build_programs odradek", needs=GO),
         "speed": part("make check-console ARGS='special-records speed'", 8, build="build_dist odradek", needs_idle_machine=True),
     }, setup="make setup-console", days=14, evidence=r"^check-console: passed", failure=r"^ *✖ |  MISSED$|^check-console: failed"),
