@@ -227,9 +227,8 @@ async fn list(client: &mut Client, output: Output) -> anyhow::Result<()> {
 }
 
 async fn alter(client: &mut Client, output: Output, Alter { group, set, unset, dry_run }: Alter) -> anyhow::Result<()> {
-    let set = set.into_iter().map(|(name, value)| (name, Some(value)));
-    let changes: Vec<_> = set.chain(unset.into_iter().map(|name| (name, None))).collect();
-    client.change_group_settings(&group, &changes, dry_run).await?;
+    let change = group::GroupChange { name: group.clone(), set: set.into_iter().collect(), unset };
+    group::alter(client, &change, dry_run).await?;
     let verb = if dry_run { "can change" } else { "changed" };
     let result = json!({"name": group, "changed": !dry_run});
     output::print_result(output, &result, |_| format!("{verb} group {}\n", escaped(&group)))

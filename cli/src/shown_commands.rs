@@ -4,11 +4,13 @@
 use std::collections::BTreeMap;
 
 use clap::CommandFactory as _;
+use odradek_admin::group::GroupChange;
+use odradek_admin::queue::NewQueue;
 use odradek_admin::quota::{QuotaChange, QuotaEntity};
 use odradek_admin::reassignment::{self, Move};
 use odradek_admin::reset::{ResetRequest, Selection, Target};
 use odradek_admin::topic::{self, NewTopic, TopicChange};
-use odradek_admin::{Command, group, user};
+use odradek_admin::{Command, group, trim, user};
 
 use crate::Arguments;
 
@@ -39,6 +41,7 @@ fn commands_for_topics_are_understood() {
             TopicChange { name: name.to_owned(), partitions: None, set: settings, unset: vec!["-c".to_owned()] };
         check(change.command(), &[("topic", &[name]), ("partitions", &[]), set, ("unset", &["-c"])]);
         check(topic::delete_command(name), &[("topics", &[name])]);
+        check(trim::empty_command(name), &[("topic", &[name]), ("before", &["end"])]);
         let partition = format!("{name}-3");
         let request = Move { topic: name.to_owned(), partition: 3, replicas: vec![2, 0] };
         check(request.command(), &[("partition", &[&partition]), ("to", &["2", "0"])]);
@@ -62,6 +65,13 @@ fn commands_for_groups_and_users_are_understood() {
         let texts: Vec<String> = (0..500).map(|partition| format!("-t-{partition}=7")).collect();
         let offsets = Target::Offsets(texts.iter().map(|text| text.parse().unwrap()).collect());
         check(reset(&[], offsets), &[group, ("offsets", &texts.iter().map(String::as_str).collect::<Vec<_>>())]);
+        let settings = BTreeMap::from([("a".to_owned(), "x=1, 'y'".to_owned())]);
+        let set: (&str, &[&str]) = ("set", &["a=x=1, 'y'"]);
+        let (topic, partitions) = (odradek_admin::topic_name("-t").ok(), Some(6));
+        let new = NewQueue { name: name.to_owned(), topic, partitions, replicas: None, settings: settings.clone() };
+        check(new.command(), &[("queue", &[name]), ("topic", &["-t"]), ("partitions", &["6"]), set]);
+        let change = GroupChange { name: name.to_owned(), set: settings, unset: vec!["-c".to_owned()] };
+        check(change.command(), &[group, set, ("unset", &["-c"])]);
         check(group::delete_command(name), &[("groups", &[name])]);
         let entity = [("user", Some(name.to_owned())), ("client-id", None)];
         let entity = entity.map(|(kind, name)| QuotaEntity { kind: kind.to_owned(), name }).into();

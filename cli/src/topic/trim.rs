@@ -47,7 +47,7 @@ pub(super) async fn run(client: &mut Client, output: Output, arguments: Argument
         .iter()
         .map(|row| [row.partition.into(), row.before, row.after].map(|number: i64| number.to_string()));
     let table = output::table(["PARTITION", "OLD START", "NEW START"], rows);
-    let offsets = plan.partitions.iter().map(|row| row.after - row.before).fold(0, i64::saturating_add);
+    let offsets = plan.offsets();
     let records = format!("up to {} of topic {}", count(usize::try_from(offsets)?, "record"), plan.topic);
     let changes = !dry_run && offsets > 0;
     if changes {

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Lists, describes and deletes groups.
+//! Lists, describes, configures and deletes groups.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -8,7 +8,7 @@ use odradek_model::{Offset, TopicName, TopicPartition};
 use odradek_wire::ErrorCode;
 use odradek_wire::messages::{OffsetDeleteRequest, OffsetDeleteRequestPartition, OffsetDeleteRequestTopic};
 use schemars::JsonSchema;
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 
 use crate::command::Command;
 use crate::error::{Error, check_code, topic_name};
@@ -18,7 +18,9 @@ use crate::overview::{
 };
 use crate::position::now_ms;
 use crate::propagation::REQUEST_TIMEOUT;
-use crate::settings::Setting;
+use crate::setting_units::plain_values;
+use crate::settings::{DEAD_LETTER_TOPIC, Setting};
+use crate::topic::assignments;
 
 /// A group in the list.
 #[derive(Clone, Debug, Serialize, JsonSchema)]
@@ -242,6 +244,51 @@ pub async fn members(client: &mut Client, group: &str) -> Result<Vec<Member>, Er
 pub(crate) fn members_of(described: Option<&GroupDescription>) -> Vec<Member> {
     let members = described.into_iter().flat_map(|described| MemberReader::default().read(described));
     members.map(|member| DescribedMember::from(member).member).collect()
+}
+
+/// Changes of the settings of a group.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct GroupChange {
+    /// Name of the group, which need not exist.
+    pub name: String,
+    /// Settings to set, by name.
+    #[serde(default)]
+    pub set: BTreeMap<String, String>,
+    /// Settings to remove, so that the brokers' default applies.
+    #[serde(default)]
+    pub unset: Vec<String>,
+}
+
+impl GroupChange {
+    /// The command that makes the changes.
+    pub fn command(&self) -> Command {
+        Command::new("group alter")
+            .argument(&self.name)
+            .options("--set", assignments(&self.set))
+            .options("--unset", &self.unset)
+    }
+
+    /// A sentence if the change leaves a queue without a dead letter topic.
+    pub fn warning(&self) -> Option<String> {
+        let is_removed = self.unset.iter().any(|name| name == DEAD_LETTER_TOPIC)
+            || self.set.get(DEAD_LETTER_TOPIC).is_some_and(|topic| topic.trim().is_empty());
+        let effect = "Without a dead letter topic, the queue skips jobs that are rejected or out of attempts.";
+        is_removed.then(|| effect.to_owned())
+    }
+}
+
+/// Changes the settings of a group, or with `dry_run` only checks whether that is possible. Needs AlterConfigs on the group.
+///
+/// # Errors
+/// Fails if the change is empty, no broker can be reached, or the controller rejects the settings.
+pub async fn alter(client: &mut Client, change: &GroupChange, dry_run: bool) -> Result<(), Error> {
+    let set = plain_values("set", &change.set)?.into_iter().map(|(name, value)| (name, Some(value)));
+    let changes: Vec<_> = set.chain(change.unset.iter().map(|name| (name.clone(), None))).collect();
+    if changes.is_empty() {
+        return Err(Error::invalid("set", "no setting was changed"));
+    }
+    Ok(client.change_group_settings(&change.name, &changes, dry_run).await?)
 }
 
 /// Deletes a group without members, and its committed offsets.

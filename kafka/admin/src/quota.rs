@@ -54,6 +54,16 @@ pub async fn list(client: &mut Client) -> Result<Vec<Quota>, Error> {
     Ok(quotas)
 }
 
+/// The limits of exactly this entity, whose parts may be in any order. Empty if it has no quota.
+///
+/// # Errors
+/// Fails like [`list`].
+pub async fn limits_of(client: &mut Client, entity: &[QuotaEntity]) -> Result<BTreeMap<String, f64>, Error> {
+    let is_same =
+        |quota: &Quota| quota.entity.len() == entity.len() && entity.iter().all(|part| quota.entity.contains(part));
+    Ok(list(client).await?.into_iter().find(is_same).map_or_default(|quota| quota.limits))
+}
+
 /// A limit with its unit: `10 MiB/s`, `50%` or `5/s`. [`QuotaChange::set`] accepts this form.
 pub fn format_limit(name: &str, limit: f64) -> String {
     match QuotaKey::from_name(name) {

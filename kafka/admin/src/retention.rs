@@ -11,13 +11,12 @@ use crate::byte_size::format_bytes;
 use crate::duration::format_duration;
 use crate::error::{Error, topic_name};
 use crate::setting_units::plain_values;
-use crate::settings::{Setting, SettingSource, broker_settings, topic_settings, value_of};
+use crate::settings::{Setting, SettingSource, TIERING, broker_settings, topic_settings, value_of};
 use crate::topic::TopicChange;
 
 /// The command that ends a pause of retention.
 pub const RESUME_COMMAND: &str = "odradek broker resume-retention";
 
-const TIERING: &str = "remote.storage.enable";
 const SETTINGS: [&str; 6] =
     ["cleanup.policy", "delete.retention.ms", "min.compaction.lag.ms", TIERING, "retention.bytes", "retention.ms"];
 

@@ -11,6 +11,11 @@ use serde::Serialize;
 
 use crate::error::Error;
 
+/// The topic setting that switches tiered storage on (KIP-405).
+pub const TIERING: &str = "remote.storage.enable";
+/// The group setting that names the dead letter topic of a queue (KIP-1191).
+pub const DEAD_LETTER_TOPIC: &str = "errors.deadletterqueue.topic.name";
+
 /// Where the value of a setting comes from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
@@ -84,7 +89,7 @@ pub async fn group_settings(client: &mut Client, group: &str) -> Result<Vec<Sett
 
 /// The dead letter topic that the settings of a group name (KIP-1191).
 pub fn dead_letter_topic(settings: &[Setting]) -> Option<&str> {
-    value_of(settings, "errors.deadletterqueue.topic.name").filter(|name| !name.is_empty())
+    value_of(settings, DEAD_LETTER_TOPIC).filter(|name| !name.is_empty())
 }
 
 /// The value of the setting with this name.

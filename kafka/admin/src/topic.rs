@@ -164,7 +164,8 @@ impl NewTopic {
     }
 }
 
-fn assignments(settings: &BTreeMap<String, String>) -> impl Iterator<Item = String> {
+/// The values of the option `--set`.
+pub(crate) fn assignments(settings: &BTreeMap<String, String>) -> impl Iterator<Item = String> {
     settings.iter().map(|(name, value)| format!("{name}={value}"))
 }
 

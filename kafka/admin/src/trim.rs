@@ -6,13 +6,15 @@ use std::collections::BTreeSet;
 use odradek_client::{Client, Position};
 use odradek_model::{Offset, TopicPartition};
 use odradek_wire::ErrorCode;
+use schemars::JsonSchema;
 use serde::Serialize;
 
+use crate::command::Command;
 use crate::error::{Error, topic_name};
 use crate::reset::Selection;
 
 /// What a trim deletes.
-#[derive(Clone, Debug, Serialize)]
+#[derive(Clone, Debug, Serialize, JsonSchema)]
 pub struct TrimPlan {
     /// Name of the topic.
     pub topic: String,
@@ -20,8 +22,15 @@ pub struct TrimPlan {
     pub partitions: Vec<TrimmedPartition>,
 }
 
+impl TrimPlan {
+    /// An upper bound for the number of deleted records: compacted topics and transactions have offsets without a record.
+    pub fn offsets(&self) -> i64 {
+        self.partitions.iter().map(|one| one.after - one.before).fold(0, i64::saturating_add)
+    }
+}
+
 /// The log start offset of a partition before and after a trim.
-#[derive(Clone, Debug, Serialize)]
+#[derive(Clone, Debug, Serialize, JsonSchema)]
 pub struct TrimmedPartition {
     /// Index of the partition.
     pub partition: i32,
@@ -57,6 +66,19 @@ pub async fn plan(client: &mut Client, selection: &Selection, position: Position
     let changes = found.into_iter().zip(starts.into_values());
     let changes = changes.map(|((name, after), before)| TrimmedPartition { partition: name.partition, before, after });
     Ok(TrimPlan { topic: topic.to_string(), partitions: changes.filter(|one| one.before < one.after).collect() })
+}
+
+/// Plans to delete all records of a topic. Changes nothing.
+///
+/// # Errors
+/// Fails like [`plan`].
+pub async fn plan_emptying(client: &mut Client, topic: &str) -> Result<TrimPlan, Error> {
+    plan(client, &Selection { topic: topic.to_owned(), partitions: BTreeSet::new() }, Position::End).await
+}
+
+/// The command that deletes all records of a topic, after a confirmation.
+pub fn empty_command(topic: &str) -> Command {
+    Command::new("topic trim").argument(topic).option("--before", "end")
 }
 
 /// Deletes the records of a plan. Needs Delete on the topic.

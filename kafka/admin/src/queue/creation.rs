@@ -9,8 +9,10 @@ use std::collections::BTreeMap;
 use odradek_client::{Client, Commit, Committer, GroupDescription, Position};
 use odradek_model::{OffsetReset, TopicName, TopicPartition};
 use odradek_wire::ErrorCode;
-use serde::Serialize;
+use schemars::JsonSchema;
+use serde::{Deserialize, Deserializer, Serialize};
 
+use crate::command::Command;
 use crate::error::{Error, topic_name};
 use crate::format_duration;
 use crate::overview::REDRIVE_SUFFIX;
@@ -18,10 +20,9 @@ use crate::position::now_ms;
 use crate::records::stored_ranges;
 use crate::redrive::SENT_LETTERS_SUFFIX;
 use crate::setting_units::plain_values;
-use crate::settings::{Setting, group_settings, topic_settings, value_of};
+use crate::settings::{DEAD_LETTER_TOPIC, Setting, group_settings, topic_settings, value_of};
 use crate::topic::{self, NewTopic};
 
-const DEAD_LETTER_TOPIC: &str = "errors.deadletterqueue.topic.name";
 const OFFSET_RESET: &str = "share.auto.offset.reset";
 const BACKOFF: &str = "share.retry.backoff.ms";
 const MAX_BACKOFF: &str = "share.retry.backoff.max.ms";
@@ -43,29 +44,53 @@ const DEAD_LETTER_TOPIC_SETTINGS: [(&str, &str); 3] =
     [("cleanup.policy", "delete"), ("errors.deadletterqueue.group.enable", "true"), ("retention.ms", "1209600000")];
 
 /// A queue to create.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
 pub struct NewQueue {
     /// Name of the share group.
     pub name: String,
     /// The topic for the jobs. By default a topic that the group already reads, or else the name of the group.
+    #[serde(default, deserialize_with = "optional_topic")]
+    #[schemars(with = "Option<String>", default = "Option::<String>::default")]
     pub topic: Option<TopicName>,
-    /// Partitions of that topic, if it is created; `None` for the brokers' default.
+    /// Partitions of that topic, if it is created; null for the brokers' default.
     pub partitions: Option<i32>,
-    /// Replicas of the topics that are created; `None` for the brokers' default.
+    /// Replicas of the topics that are created; null for the brokers' default.
     pub replicas: Option<i16>,
     /// Group settings, which replace existing values. The dead letter topic is `dlq.TOPIC` unless a setting names another
     /// one. An empty name means that the queue has none.
+    #[serde(default)]
     pub settings: BTreeMap<String, String>,
 }
 
+fn optional_topic<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<TopicName>, D::Error> {
+    let name = Option::<String>::deserialize(deserializer)?;
+    name.as_deref().map(TopicName::new).transpose().map_err(serde::de::Error::custom)
+}
+
+impl NewQueue {
+    /// The command that creates the queue.
+    pub fn command(&self) -> Command {
+        Command::new("queue create")
+            .argument(&self.name)
+            .options("--topic", &self.topic)
+            .options("--partitions", self.partitions)
+            .options("--replicas", self.replicas)
+            .options("--set", topic::assignments(&self.settings))
+    }
+}
+
 /// The result of [`create`].
-#[derive(Clone, Debug, Default, Serialize)]
+#[derive(Clone, Debug, Default, Serialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct CreatedQueue {
+    /// Name of the share group.
     pub name: String,
     /// Whether the group is new.
     pub created: bool,
+    /// The topic for the jobs.
     pub topic: String,
+    /// Null if the queue has none.
     pub dead_letter_topic: Option<String>,
     /// The topics that did not exist before.
     pub created_topics: Vec<String>,
