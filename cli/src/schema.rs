@@ -2,7 +2,6 @@
 //! `odradek schema`: lists, describes, registers, checks and deletes the schemas of any registry with Confluent's API.
 mod file;
 mod import;
-mod reasons;
 mod setting;
 
 use std::fmt::Write as _;
@@ -12,7 +11,8 @@ use anyhow::{Context as _, Result};
 use clap::builder::NonEmptyStringValueParser;
 use clap::{Args, Subcommand};
 use odradek_registry_client::{
-    Compatibility, Loader, Registry, Setting, SubjectDescription, SubjectSummary, SubjectVersion,
+    Compatibility, Loader, Reasons, Registry, Setting, SubjectDescription, SubjectSummary, SubjectVersion,
+    explain_refusal,
 };
 use serde_json::json;
 
@@ -20,7 +20,6 @@ use crate::connection::ClusterOptions;
 use crate::connection::registry::RegistryAddress;
 use crate::output::{self, Output, count, joined, or_dash};
 use file::SchemaFile;
-use reasons::{Reasons, explain_refusal};
 
 const EXAMPLES: &str = "\
 Examples:
@@ -116,7 +115,10 @@ pub(crate) async fn run(arguments: Arguments) -> Result<ExitCode> {
             let registered = registry
                 .register(&schema.subject, &schema.read(&registry).await?, schema.normalize)
                 .await
-                .map_err(|error| explain_refusal(error, &schema.file.to_string_lossy(), &schema.subject))?;
+                .map_err(|error| {
+                    let reasons = explain_refusal(&error, &schema.file.to_string_lossy(), &schema.subject);
+                    reasons.map_or_else(|| error.into(), anyhow::Error::msg)
+                })?;
             output::print_result(output, &registered, |SubjectVersion { subject, version, id, .. }| {
                 format!("{} is version {version} of {subject}, with id {id}\n", schema.file.display())
             })?;

@@ -15,6 +15,8 @@ use tokio::time::{Instant, sleep, timeout};
 
 use crate::error::Error;
 
+/// Says for whom a change is made. Odradek's registry writes it to its audit log, and others ignore it.
+const VIA_HEADER: &str = "odradek-via";
 const MEDIA_TYPE: &str = "application/vnd.schemaregistry.v1+json";
 /// Size of a response: a schema of 1 MiB with each byte escaped in six, or the names of 100,000 subjects.
 pub const MAX_RESPONSE_BYTES: usize = 8 << 20;
@@ -57,6 +59,8 @@ pub struct Registry {
     accepts_new_fields: bool,
     /// Set by [`Self::for_caller`].
     pub(crate) caller: Option<String>,
+    /// Set by [`Self::via`].
+    via: Option<String>,
 }
 
 impl std::fmt::Debug for Registry {
@@ -95,6 +99,7 @@ impl Registry {
             login,
             accepts_new_fields: false,
             caller: None,
+            via: None,
         })
     }
 
@@ -114,6 +119,11 @@ impl Registry {
         matches!(self.login, Login::Cluster(_))
     }
 
+    /// Whether all callers of a service share an account that only the registry has.
+    pub fn has_separate_account(&self) -> bool {
+        matches!(self.login, Login::Separate(_))
+    }
+
     /// The client for a caller of a service. Cached schemas are not shared between callers, nor between tokens of one user
     /// with different groups.
     #[must_use]
@@ -124,6 +134,12 @@ impl Registry {
         let groups = GROUP_HASHER.hash_one(sasl.identity().map(|identity| identity.groups));
         let caller = Some(format!("{} {groups:016x} {name}", sasl.mechanism()));
         Self { login: Login::Cluster(Some(sasl.clone())), caller, ..self }
+    }
+
+    /// Says in each request for whom a service acts, such as `console 203.0.113.7`, for the registry's audit log.
+    #[must_use]
+    pub fn via(self, via: Option<String>) -> Self {
+        Self { via, ..self }
     }
 
     pub(crate) async fn get<T: DeserializeOwned>(&self, path: &str) -> Result<T, Error> {
@@ -209,6 +225,9 @@ impl Registry {
             request = request.header(header::ACCEPT, MEDIA_TYPE).header(header::CONTENT_TYPE, MEDIA_TYPE);
             if self.accepts_new_fields {
                 request = request.header("confluent-accept-unknown-properties", "true");
+            }
+            if let Some(via) = &self.via {
+                request = request.header(VIA_HEADER, via);
             }
             if let Some(authorization) = authorization {
                 request = request.header(header::AUTHORIZATION, authorization);

@@ -21,7 +21,7 @@ use crate::writer::MAX_WRITES;
 const SERVICE: &str = "schema-registry";
 /// How long a change waits for its first line, as at a broker.
 const BEGUN_TIMEOUT: Duration = Duration::from_secs(5);
-/// Both lines of each running write. A line has less than 2 KiB, since only three of its texts can be long.
+/// Both lines of each running write. A line has less than 3 KiB, since only four of its texts can be long.
 const MAX_LINES: usize = 2 * MAX_WRITES;
 /// The longest text after escaping, as at a broker.
 const MAX_TEXT_BYTES: usize = 400;
@@ -32,6 +32,16 @@ pub(crate) struct Author<'a> {
     pub(crate) user: Option<&'a str>,
     pub(crate) address: IpAddr,
     pub(crate) forwarded_for: Option<IpAddr>,
+    /// For whom the caller says that it acts.
+    pub(crate) via: Option<&'a str>,
+}
+
+impl Author<'_> {
+    /// The field `via`. The forwarding instance's statement comes first, so that a long text cannot push it out.
+    fn via(&self) -> Option<String> {
+        let forwarded = self.forwarded_for.map(|address| format!("{SERVICE} {address}"));
+        forwarded.into_iter().chain(self.via.map(str::to_owned)).reduce(|first, second| format!("{first}, {second}"))
+    }
 }
 
 /// A line that waits for the thread.
@@ -82,7 +92,7 @@ impl Audit {
         let fields = describe(command)
             .text("principal", &format!("User:{}", author.user.unwrap_or("ANONYMOUS")))
             .text("address", &author.address.to_string())
-            .optional_text("via", author.forwarded_for.map(|address| format!("{SERVICE} {address}")).as_deref());
+            .optional_text("via", author.via().as_deref());
         self.begin_until(fields, Instant::now() + BEGUN_TIMEOUT).await.ok_or_else(|| {
             let message = "The registry cannot write its audit log, so nothing was changed. Try again, or check what reads \
                            its standard output.";

@@ -24,6 +24,8 @@ use crate::log::Log;
 pub(crate) const FORWARD_HEADER: &str = "x-forward";
 /// The address of the caller of a forwarded request. The leader cannot verify it.
 const CALLER_HEADER: &str = "odradek-caller-address";
+/// For whom the caller says that it acts, such as `console 203.0.113.7`. The registry cannot verify it.
+const VIA_HEADER: &str = "odradek-via";
 /// Clients with this header accept the fields that Confluent's version 8 has added.
 pub(crate) const NEW_FIELDS_HEADER: &str = "confluent-accept-unknown-properties";
 /// Longer than the leader waits for the brokers, so that its error reaches the caller.
@@ -42,6 +44,11 @@ impl Original {
     /// For whom the sender says that it has forwarded the request.
     pub(crate) fn forwarded_for(&self) -> Option<IpAddr> {
         self.headers.get(CALLER_HEADER)?.to_str().ok()?.parse().ok()
+    }
+
+    /// For whom the caller says that it acts.
+    pub(crate) fn via(&self) -> Option<&str> {
+        self.headers.get(VIA_HEADER)?.to_str().ok()
     }
 }
 
@@ -97,7 +104,7 @@ impl Forwarder {
         let url = format!("{leader}{}", without_dot_segment(&original.path_and_query));
         let mut request = Request::builder().method(&original.method).uri(url).header(FORWARD_HEADER, "true");
         request = request.header(CALLER_HEADER, original.address.to_string());
-        for name in [AUTHORIZATION.as_str(), NEW_FIELDS_HEADER] {
+        for name in [AUTHORIZATION.as_str(), NEW_FIELDS_HEADER, VIA_HEADER] {
             if let Some(value) = original.headers.get(name) {
                 request = request.header(name, value);
             }

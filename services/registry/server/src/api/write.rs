@@ -37,7 +37,12 @@ pub(super) async fn registered(call: &Call, version: &Version) -> Outcome {
 
 fn author(call: &Call) -> Author<'_> {
     let user = call.permissions.0.as_ref().and_then(Caller::account);
-    Author { user, address: call.original.address, forwarded_for: call.original.forwarded_for() }
+    Author {
+        user,
+        address: call.original.address,
+        forwarded_for: call.original.forwarded_for(),
+        via: call.original.via(),
+    }
 }
 
 /// The attempts of one request to write.

@@ -1,22 +1,23 @@
 // SPDX-License-Identifier: Apache-2.0
 //! Turns the reasons for an incompatible schema from Confluent's notation into sentences. The notation resembles JSON, but
 //! its quotation marks are neither escaped nor always paired.
-use odradek_registry_client::Error;
+use crate::error::Error;
 
 /// The beginnings of the messages in that notation.
 const STARTS: [&str; 4] = ["{errorType:", "{oldSchema", "{validateFields:", "{compatibility:"];
 
 /// What the messages of a registry say.
-#[derive(Default)]
-pub(super) struct Reasons {
+#[derive(Debug, Default)]
+pub struct Reasons {
     /// One for each difference. A message in another notation stays as it is.
-    pub(super) sentences: Vec<String>,
+    pub sentences: Vec<String>,
     /// The version that was compared, and the compatibility level.
     details: Vec<String>,
 }
 
 impl Reasons {
-    pub(super) fn parse<'a>(messages: impl Iterator<Item = &'a str>) -> Self {
+    /// Reads the messages of a compatibility check.
+    pub fn parse<'a>(messages: impl Iterator<Item = &'a str>) -> Self {
         let mut reasons = Self::default();
         for message in messages {
             let after = |name: &str| Some(message.split_once(name)?.1.trim_matches([' ', '\'', '"', '}']));
@@ -32,9 +33,10 @@ impl Reasons {
         reasons
     }
 
-    pub(super) fn headline(&self, file: &str, subject: &str) -> String {
+    /// Says that `schema`, such as the name of a file, is not compatible with the subject.
+    pub fn headline(&self, schema: &str, subject: &str) -> String {
         let details = if self.details.is_empty() { String::new() } else { format!(" ({})", self.details.join(", ")) };
-        format!("{file} is not compatible with {subject}{details}")
+        format!("{schema} is not compatible with {subject}{details}")
     }
 }
 
@@ -44,12 +46,11 @@ fn description(message: &str) -> Option<&str> {
     quoted.strip_prefix(['\'', '"'])?.strip_suffix(['\'', '"'])
 }
 
-/// Rewrites the error of a registration if it lists such messages.
-pub(super) fn explain_refusal(error: Error, file: &str, subject: &str) -> anyhow::Error {
-    let Error::Refused { status: 409, message, .. } = &error else { return error.into() };
-    let Some((_, list)) = message.split_once("details: [") else { return error.into() };
-    let list = list.trim_end_matches(']').replace('\n', " ");
+/// Explains the error of a registration if it lists such messages. `schema` is as for [`Reasons::headline`].
+pub fn explain_refusal(error: &Error, schema: &str, subject: &str) -> Option<String> {
+    let Error::Refused { status: 409, message, .. } = error else { return None };
+    let list = message.split_once("details: [")?.1.trim_end_matches(']').replace('\n', " ");
     let lines = STARTS.iter().fold(list, |list, start| list.replace(&format!(", {start}"), &format!("\n{start}")));
     let reasons = Reasons::parse(lines.lines());
-    anyhow::anyhow!("{}: {}", reasons.headline(file, subject), reasons.sentences.join("; "))
+    Some(format!("{}: {}", reasons.headline(schema, subject), reasons.sentences.join("; ")))
 }
