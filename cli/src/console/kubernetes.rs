@@ -86,7 +86,8 @@ impl Kubernetes {
 
     async fn read_owners(&self) -> Result<Owners> {
         let mut owners = Owners::default();
-        self.list([Kind::Topic, Kind::User], |items| add_owners(&mut owners, &self.cluster, items)).await?;
+        self.list(&[Kind::Topic, Kind::User, Kind::Group], |items| add_owners(&mut owners, &self.cluster, items))
+            .await?;
         Ok(owners)
     }
 
@@ -102,17 +103,17 @@ impl Kubernetes {
                 }
             }
         };
-        self.list([Kind::Connect, Kind::Connector], add).await?;
+        self.list(&[Kind::Connect, Kind::Connector], add).await?;
         connectors.retain(|connector| connects.contains(&connector.connect));
         Ok(connectors)
     }
 
     /// Gives each page of the resources in the namespace to `add`.
-    async fn list<T: DeserializeOwned>(&self, kinds: [Kind; 2], mut add: impl FnMut(Vec<T>)) -> Result<()> {
+    async fn list<T: DeserializeOwned>(&self, kinds: &[Kind], mut add: impl FnMut(Vec<T>)) -> Result<()> {
         let Some(server) = &self.api_server else {
-            return self.kubectl.list(&kinds).await.map(|list: List<T>| add(list.items));
+            return self.kubectl.list(kinds).await.map(|list: List<T>| add(list.items));
         };
-        for plural in kinds.map(Kind::plural) {
+        for plural in kinds.iter().map(|kind| kind.plural()) {
             let mut next = String::new();
             loop {
                 // The token is base64 for URLs.
@@ -154,9 +155,10 @@ fn add_owners(owners: &mut Owners, cluster: &str, items: Vec<Item>) {
         if !refers_to(&spec, cluster, &namespace) {
             continue;
         }
-        // As `Topic::topic_name` and `User::username`.
+        // As `Topic::topic_name`, `Group::group_name` and `User::username`.
         let (owned, kafka_name) = match Kind::from_name(&kind) {
             Some(Kind::Topic) => (&mut owners.topics, spec["topicName"].as_str().unwrap_or(&name).to_owned()),
+            Some(Kind::Group) => (&mut owners.groups, spec["groupName"].as_str().unwrap_or(&name).to_owned()),
             Some(Kind::User) if spec["authentication"]["type"] == "tls" => (&mut owners.users, format!("CN={name}")),
             Some(Kind::User) if spec["authentication"]["type"] == "service-account" => {
                 (&mut owners.users, odradek_security::service_account::user_name(&namespace, &name))
@@ -164,7 +166,7 @@ fn add_owners(owners: &mut Owners, cluster: &str, items: Vec<Item>) {
             Some(Kind::User) => {
                 (&mut owners.users, spec["authentication"]["username"].as_str().unwrap_or(&name).to_owned())
             }
-            Some(Kind::Cluster | Kind::Group | Kind::Team | Kind::Connect | Kind::Connector) | None => continue,
+            Some(Kind::Cluster | Kind::Team | Kind::Connect | Kind::Connector) | None => continue,
         };
         owned.insert(kafka_name, Arc::new(Owner { kind, name, namespace: Some(namespace), spec }));
     }
@@ -196,7 +198,7 @@ impl ApiServer {
             let status: Value = serde_json::from_slice(response.body()).unwrap_or_default();
             bail!(
                 "the API server responded with {}: {}; the console needs permission to get its Cluster, and to list \
-                 Topics, Users, Connects and Connectors, whose definitions must be installed",
+                 Topics, Users, Groups, Connects and Connectors, whose definitions must be installed",
                 response.status(),
                 status["message"].as_str().unwrap_or("no message")
             );
@@ -233,6 +235,10 @@ mod tests {
                 let user = |kind| item("User", kind, &json!({"clusterRef": own, "authentication": {"type": kind}}));
                 (vec![user("tls"), user("scram-sha-512")], "")
             }
+            "groups?limit=500&continue=" => {
+                let renamed = item("Group", "h", &json!({"clusterRef": own, "groupName": "H_1"}));
+                (vec![item("Group", "g", &json!({"clusterRef": own})), renamed], "")
+            }
             _ => return (403, json!({"message": "clusters is forbidden"})),
         };
         (200, json!({"metadata": {"continue": next}, "items": items}))
@@ -262,6 +268,7 @@ mod tests {
         let owners = kubernetes.owners().await.unwrap();
         assert_eq!(owners.topics.keys().collect::<Vec<_>>(), ["B_1", "a"]);
         assert_eq!(owners.users.keys().collect::<Vec<_>>(), ["CN=tls", "scram-sha-512"]);
+        assert_eq!(owners.groups.keys().collect::<Vec<_>>(), ["H_1", "g"]);
         assert!(kubernetes.status().await.unwrap_err().contains("403 Forbidden: clusters is forbidden"));
     }
 }

@@ -124,7 +124,7 @@ fn listener_of_files(plan: &Plan, reconciler: &Reconciler) -> Result<(ClientConf
     }
 }
 
-/// The Topics and Users of `--file`.
+/// The Topics, Users and Groups of `--file`.
 #[derive(Debug)]
 struct FileResources(watch::Receiver<Owners>);
 

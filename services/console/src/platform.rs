@@ -20,7 +20,7 @@ pub trait Platform: Debug + Send + Sync + 'static {
     /// Returns the reason as text if the `Cluster` cannot be read from the platform.
     fn status(&self) -> BoxFuture<'_, Result<Option<ClusterStatus>, String>>;
 
-    /// The resources of this cluster's topics and users.
+    /// The resources of this cluster's topics, users and groups.
     ///
     /// # Errors
     /// Returns the reason as text if the platform cannot list the resources.
@@ -160,20 +160,22 @@ pub struct Condition {
     pub since_ms: Option<i64>,
 }
 
-/// The resources that own topics and users, by the name in Kafka (for users without `User:`).
+/// The resources that own topics, users and groups, by the name in Kafka (for users without `User:`).
 #[derive(Clone, Debug, Default)]
 pub struct Owners {
     /// `Topic` resources.
     pub topics: BTreeMap<String, Arc<Owner>>,
     /// `User` resources.
     pub users: BTreeMap<String, Arc<Owner>>,
+    /// `Group` resources.
+    pub groups: BTreeMap<String, Arc<Owner>>,
 }
 
-/// A `Topic` or `User` resource. The operator reverts changes that are not made in this resource.
+/// A `Topic`, `User` or `Group` resource. The operator reverts changes that are not made in this resource.
 #[derive(Clone, Debug, Default, Serialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct Owner {
-    /// `Topic` or `User`.
+    /// `Topic`, `User` or `Group`.
     pub kind: String,
     /// Name of the resource.
     pub name: String,
@@ -184,7 +186,7 @@ pub struct Owner {
 }
 
 impl Owner {
-    /// Says how to change the topic or user through its resource.
+    /// Says how to change the topic, user or group through its resource.
     pub(crate) fn how_to_edit(&self) -> String {
         match &self.namespace {
             Some(namespace) => format!(

@@ -133,7 +133,7 @@ impl Console {
         self.0.status.get(platform.status()).await
     }
 
-    /// The `Topic` and `User` resources. Empty without a platform. The error is a message for visitors.
+    /// The `Topic`, `User` and `Group` resources. Empty without a platform. The error is a message for visitors.
     pub(crate) async fn owners(&self) -> Result<Arc<Owners>, String> {
         let Some(platform) = &self.options().platform else { return Ok(Arc::default()) };
         self.0.owners.get(Box::pin(async { platform.owners().await.map(Arc::new) })).await
@@ -156,6 +156,11 @@ impl Console {
     /// The `User` resource of a user, whose name is without `User:`. Fails like [`Self::topic_owner`].
     pub(crate) async fn user_owner(&self, user: &str) -> Result<Option<Arc<Owner>>, Problem> {
         Ok(self.owners().await.map_err(Problem::unavailable)?.users.get(user).cloned())
+    }
+
+    /// The `Group` resource of a group. Fails like [`Self::topic_owner`].
+    pub(crate) async fn group_owner(&self, group: &str) -> Result<Option<Arc<Owner>>, Problem> {
+        Ok(self.owners().await.map_err(Problem::unavailable)?.groups.get(group).cloned())
     }
 }
 

@@ -124,7 +124,10 @@ impl Desired {
         let topic =
             |topic: &Topic| (topic.topic_name().to_owned(), owner(Kind::Topic, &topic.metadata, json!(topic.spec)));
         let user = |user: &User| (user.username(), owner(Kind::User, &user.metadata, json!(user.spec)));
+        let group =
+            |group: &Group| (group.group_name().to_owned(), owner(Kind::Group, &group.metadata, json!(group.spec)));
         Owners {
+            groups: self.groups.iter().map(|managed| group(&managed.resource)).collect(),
             topics: self.topics.iter().map(|managed| topic(&managed.resource)).collect(),
             users: self.users.iter().map(|managed| user(&managed.resource)).collect(),
         }

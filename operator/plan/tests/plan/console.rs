@@ -94,7 +94,7 @@ fn a_console_with_passwords_has_a_user_that_may_only_describe() {
     assert_eq!(spec["volumes"][0]["secret"]["secretName"], "c-console");
     assert_eq!(built.objects.config_map, None);
     let rules = "[{apiGroups: [odradek.dev], resources: [clusters], resourceNames: [c], verbs: [get]},
-                  {apiGroups: [odradek.dev], resources: [topics, users, connects, connectors], verbs: [list]}]";
+                  {apiGroups: [odradek.dev], resources: [topics, users, groups, connects, connectors], verbs: [list]}]";
     assert_eq!(json(&built.objects.role.unwrap().0.rules), yaml::<Value>(rules));
 
     let user = built.objects.user.unwrap();

@@ -110,7 +110,7 @@ fn acls() -> Vec<AclRule> {
         .into()
 }
 
-/// The pod reads its Cluster, and the Topics, Users, Connects and Connectors of its namespace.
+/// The pod reads its Cluster, and the Topics, Users, Groups, Connects and Connectors of its namespace.
 fn rules(cluster: &str) -> Vec<PolicyRule> {
     let rule = |verb: &str, resources: &[&str], resource_names| PolicyRule {
         api_groups: Some(vec![GROUP.into()]),
@@ -121,7 +121,7 @@ fn rules(cluster: &str) -> Vec<PolicyRule> {
     };
     vec![
         rule("get", &["clusters"], Some(vec![cluster.to_owned()])),
-        rule("list", &["topics", "users", "connects", "connectors"], None),
+        rule("list", &["topics", "users", "groups", "connects", "connectors"], None),
     ]
 }
 
