@@ -68,7 +68,7 @@ const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
 /// only once.
 #[derive(Debug)]
 pub struct Survey<'a> {
-    client: &'a mut Client,
+    pub(crate) client: &'a mut Client,
     silent: BTreeSet<i32>,
     missing: Vec<String>,
 }

@@ -8,14 +8,17 @@ mod peek;
 mod schemas;
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use odradek_client::Client;
 use odradek_model::TopicName;
 use serde::Serialize;
+use tokio::time::{Instant, timeout_at};
 
+use crate::acl::Operation;
 use crate::error::Error;
 use crate::group::{self, DescribedGroup};
-use crate::overview::{Jobs, REDRIVE_SUFFIX, Survey};
+use crate::overview::{Group, Jobs, REDRIVE_SUFFIX, Survey};
 use crate::redrive::Backlog;
 use crate::reset::{self, ResetPlan, ResetRequest, Selection, Target};
 use crate::settings::{dead_letter_topic, group_settings, value_of};
@@ -23,6 +26,10 @@ pub use creation::{CreatedQueue, NewQueue, create};
 pub use deletion::{Deletion, has_settings};
 pub use peek::{PeekRequest, Peeked, PeekedJob, peek_dead_letters, peek_jobs};
 pub use schemas::JobSchemas;
+
+/// Time to count the dead letters of all queues of a list. One count takes about ten requests, and the console's pages are
+/// refreshed every 5 s.
+const DEAD_LETTER_COUNT_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Queues, ordered by name.
 #[derive(Clone, Debug, Serialize)]
@@ -49,12 +56,9 @@ pub struct ListedQueue {
 /// # Errors
 /// Fails if no broker returns the cluster's metadata. Other requests that fail only leave the result incomplete.
 pub async fn list(client: &mut Client) -> Result<QueueList, Error> {
-    let list = Survey::new(client).groups("", None).await?;
-    let names: BTreeSet<_> = list.groups.iter().map(|group| group.name.clone()).collect();
-    // A worker can create a queue whose name only resembles that of a position.
-    let is_position = |name: &str| name.strip_suffix(REDRIVE_SUFFIX).is_some_and(|queue| names.contains(queue));
-    let queues = list.groups.into_iter().filter(|group| group.is_queue() && !is_position(&group.name));
-    let queues = queues.map(|group| ListedQueue {
+    let mut list = Survey::new(client).groups("", None).await?;
+    retain_queues(&mut list.groups);
+    let queues = list.groups.into_iter().map(|group| ListedQueue {
         name: group.name,
         topics: group.partitions.into_iter().map(|partition| partition.topic).collect(),
         workers: group.members.as_ref().map(Vec::len),
@@ -62,6 +66,42 @@ pub async fn list(client: &mut Client) -> Result<QueueList, Error> {
         queue: group.queue,
     });
     Ok(QueueList { queues: queues.collect(), missing: list.missing })
+}
+
+/// Keeps the share groups, except those that only store the position of a redrive.
+pub fn retain_queues(groups: &mut Vec<Group>) {
+    let names: BTreeSet<_> = groups.iter().map(|group| group.name.clone()).collect();
+    // A worker can create a queue whose name only resembles that of a position.
+    let is_position = |name: &str| name.strip_suffix(REDRIVE_SUFFIX).is_some_and(|queue| names.contains(queue));
+    groups.retain(|group| group.is_queue() && !is_position(&group.name));
+}
+
+/// Counts the dead letters that wait for a redrive, for [`Survey::add_verdicts`]. The brokers' own total of dead jobs never
+/// falls, so it only tells which queues need a count.
+pub async fn count_dead_letters(survey: &mut Survey<'_>, groups: &mut [Group]) {
+    let deadline = Instant::now() + DEAD_LETTER_COUNT_TIMEOUT;
+    for group in groups {
+        let Some(jobs) = group.queue else { continue };
+        let counted = if jobs.dead == 0 {
+            Ok(0)
+        } else if !group.rights.allows(Operation::DescribeConfigs) {
+            Err("this account needs the DescribeConfigs permission on the group".to_owned())
+        } else if Instant::now() < deadline
+            && let Ok(counted) = timeout_at(deadline, Box::pin(waiting_letters(survey.client, &group.name))).await
+        {
+            counted.map_err(|error| error.to_string())
+        } else {
+            Err("the brokers have not responded in time".to_owned())
+        };
+        (group.dead_letters, group.dead_letter_error) = (counted.as_ref().ok().copied(), counted.err());
+    }
+}
+
+async fn waiting_letters(client: &mut Client, queue: &str) -> Result<i64, Error> {
+    if dead_letter_topic(&group_settings(client, queue).await?).is_none() {
+        return Ok(0);
+    }
+    Ok(Box::pin(Backlog::find(client, queue)).await?.letters())
 }
 
 /// The queues that read a topic and deliver its delayed jobs at once, as far as the account may read their settings.

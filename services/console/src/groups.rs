@@ -2,11 +2,13 @@
 //! The list of groups, also as a page of a topic.
 mod group;
 mod queue;
+mod queues;
 
 use axum::Extension;
 use axum::extract::{Path, Query};
 use maud::{Html, ToHtml, html};
 use odradek_admin::overview::{Group, GroupList, Severity, Survey, Verdict};
+use odradek_admin::queue::count_dead_letters;
 use odradek_admin::topic_name;
 use schemars::JsonSchema;
 use serde::Deserialize;
@@ -46,6 +48,7 @@ pub(crate) fn register(routes: &mut Routes) {
     let of_topic = Operation::get("/topics/{name}/groups", "listTopicGroups", "Lists the groups that read a topic.");
     routes.api(of_topic.returns::<GroupList>(), topic_api);
     group::register(routes);
+    queues::register(routes);
 }
 
 #[derive(Debug, Deserialize, JsonSchema)]
@@ -61,14 +64,27 @@ struct PageQuery {
 }
 
 async fn read(caller: &Caller, history: &History, search: &str, topic: Option<&str>) -> Result<GroupList, Problem> {
+    read_some(caller, history, search, topic, |_| {}).await
+}
+
+/// `select` removes groups before their lag in time is measured.
+async fn read_some(
+    caller: &Caller,
+    history: &History,
+    search: &str,
+    topic: Option<&str>,
+    select: fn(&mut Vec<Group>),
+) -> Result<GroupList, Problem> {
     let mut client = caller.client().await?;
     let mut survey = Survey::new(&mut client);
     if let Some(topic) = topic {
         survey.topic_rights(&topic_name(topic)?).await?;
     }
     let mut list = survey.groups(search, topic).await?;
+    select(&mut list.groups);
     let now = format::now_ms();
     history.measure_lag(&mut survey, &mut list.groups, now).await;
+    count_dead_letters(&mut survey, &mut list.groups).await;
     survey.add_verdicts(&mut list.groups, now).await;
     Ok(list)
 }
@@ -147,6 +163,11 @@ fn tone(verdict: &Verdict) -> Tone {
     }
 }
 
+/// The worst verdict of a group.
+fn progress(group: &Group) -> Html {
+    optional(group.verdicts.first().map(|worst| status(tone(worst), &worst.summary)))
+}
+
 /// One page of groups.
 fn table(groups: &[Group], page: Option<usize>, order: &Order, url: &str, has_topics: bool) -> Html {
     let paging = Paging::new(page, PAGE_GROUPS, groups.len());
@@ -157,7 +178,7 @@ fn table(groups: &[Group], page: Option<usize>, order: &Order, url: &str, has_to
     let rows = groups[paging.range()].iter().map(|group| {
         let cells = [
             link(&urls::group(&group.name), &group.name),
-            optional(group.verdicts.first().map(|worst| status(tone(worst), &worst.summary))),
+            progress(group),
             lag_time(group.lag_time),
             lag_records(group.lag, group.lag_accuracy),
             optional(group.members.as_ref().map(|members| format::number(members.len()))),

@@ -15,6 +15,7 @@ pub(crate) enum Section {
     Topics,
     Schemas,
     Groups,
+    Queues,
     Clients,
     Connectors,
     Brokers,
@@ -29,11 +30,12 @@ pub(crate) enum Section {
 }
 
 /// Section, label, URL, and the key that opens it after `g`.
-const NAVIGATION: [(Section, &str, &str, &str); 11] = [
+const NAVIGATION: [(Section, &str, &str, &str); 12] = [
     (Section::Health, "Health", "/", "h"),
     (Section::Topics, "Topics", "/topics", "t"),
     (Section::Schemas, "Schemas", "/schemas", "s"),
     (Section::Groups, "Groups", "/groups", "g"),
+    (Section::Queues, "Queues", urls::QUEUES, "q"),
     (Section::Clients, "Clients", "/clients", "l"),
     (Section::Connectors, "Connectors", "/connectors", "c"),
     (Section::Brokers, "Brokers", "/brokers", "b"),

@@ -8,6 +8,7 @@ use std::fmt::{Display, Write as _};
 
 pub(crate) const AUDIT: &str = "/audit";
 pub(crate) const BACKUP: &str = "/backup";
+pub(crate) const QUEUES: &str = "/queues";
 
 /// Encodes all but the unreserved characters of RFC 3986. A name that can be `.` or `..` belongs in the query: browsers
 /// resolve such a segment of a path, also if it is encoded. Kafka refuses these as names of topics.
@@ -73,6 +74,11 @@ pub(crate) fn user_page(name: &str, page: &str) -> String {
 /// The page of a principal such as `User:billing`. Principals of other kinds have only their ACLs.
 pub(crate) fn principal(principal: &str) -> String {
     principal.strip_prefix("User:").map_or_else(|| with_query("/users", &[("q", principal)]), user)
+}
+
+/// The latest version of a subject.
+pub(crate) fn subject(name: &str) -> String {
+    format!("/schema?subject={}", encode(name))
 }
 
 /// A version of a subject.

@@ -86,6 +86,12 @@ pub struct Group {
     /// Only for a share group, if the leaders of all its partitions have reported its jobs.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub queue: Option<Jobs>,
+    /// At most this number of dead letters wait for a redrive. Only for a share group whose letters were counted.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub dead_letters: Option<i64>,
+    /// Why the dead letters could not be counted, although jobs have failed.
+    #[serde(skip)]
+    pub dead_letter_error: Option<String>,
     /// Whether the coordinator has reported the committed offsets.
     #[serde(skip)]
     pub are_offsets_known: bool,
@@ -406,6 +412,12 @@ impl Survey<'_> {
             } else {
                 vec![Verdict::without_offsets(group.denied)]
             };
+            let letters = Verdict::of_dead_letters(&group.name, group.dead_letters, group.dead_letter_error.as_deref());
+            if let Some(letters) = letters {
+                group.verdicts.retain(|verdict| verdict.severity != Severity::Good);
+                group.verdicts.push(letters);
+                group.verdicts.sort_by_key(|verdict| verdict.kind);
+            }
         }
         groups.sort_by_key(|group| {
             let severity = group.verdicts.first().map(|verdict| verdict.severity);

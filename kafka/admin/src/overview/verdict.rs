@@ -10,6 +10,7 @@ use super::health::{PartitionName, Since};
 use super::jobs::{Jobs, REDRIVE_SUFFIX};
 use super::lag::{LAGGING_MS, LagSource, PartitionLag, TotalLag};
 use super::transactions::BlockingTransaction;
+use crate::command::Command;
 use crate::duration::format_duration;
 
 /// A statement about a group.
@@ -48,12 +49,16 @@ pub enum VerdictKind {
     LaggingPartition,
     /// The group is at least a minute behind, or has unread records and no members.
     Lagging,
+    /// Dead letters of a queue wait for a redrive.
+    DeadLetters,
     /// A partition with records, or the whole group, has no committed offset.
     NoOffset,
     /// A leader or the coordinator has not reported offsets, or the account may not describe the group.
     LagUnknown,
     /// The group has members and unread records of an unknown age.
     AgeUnknown,
+    /// Jobs of a queue have failed, and its dead letters could not be counted.
+    DeadLettersUnknown,
     /// The unread records are younger than a minute.
     KeepingUp,
     /// The group has read all records.
@@ -83,8 +88,12 @@ impl Verdict {
             | VerdictKind::PendingDeadLetters
             | VerdictKind::OpenTransaction
             | VerdictKind::LaggingPartition
-            | VerdictKind::Lagging => Severity::Warning,
-            VerdictKind::NoOffset | VerdictKind::LagUnknown | VerdictKind::AgeUnknown => Severity::Unknown,
+            | VerdictKind::Lagging
+            | VerdictKind::DeadLetters => Severity::Warning,
+            VerdictKind::NoOffset
+            | VerdictKind::LagUnknown
+            | VerdictKind::AgeUnknown
+            | VerdictKind::DeadLettersUnknown => Severity::Unknown,
             VerdictKind::KeepingUp | VerdictKind::UpToDate => Severity::Good,
         };
         Self { kind, severity, summary: summary.into(), explanation: explanation.into(), partition: None }
@@ -101,6 +110,21 @@ impl Verdict {
             ("Lag unknown", "The coordinator has not reported the committed offsets.")
         };
         Self::new(VerdictKind::LagUnknown, summary, explanation)
+    }
+
+    /// `None` if no letter waits, or if the letters were not counted. `error` is the reason why a count has failed.
+    pub(super) fn of_dead_letters(queue: &str, letters: Option<i64>, error: Option<&str>) -> Option<Self> {
+        if let Some(error) = error {
+            let explanation =
+                format!("Jobs have failed, but it is unknown whether their dead letters still wait: {error}.");
+            return Some(Self::new(VerdictKind::DeadLettersUnknown, "Dead letters unknown", explanation));
+        }
+        let summary = counted(letters.filter(|letters| *letters > 0)?, "dead letter", "dead letters");
+        let purge = Command::new("queue purge").argument(queue).flag("--dead");
+        let explanation = format!(
+            "These jobs were rejected or ran out of attempts. Fix the cause and redrive them, or give them up with `{purge}`."
+        );
+        Some(Self::new(VerdictKind::DeadLetters, summary, explanation))
     }
 }
 

@@ -7,6 +7,7 @@ use axum::extract::{Query, State};
 use maud::{Html, ToHtml, html};
 use odradek_admin::acl::Operation as Right;
 use odradek_admin::overview::{Group, GroupMember, PartitionLag, Survey, Verdict, format_partitions, format_tasks};
+use odradek_admin::queue::count_dead_letters;
 use odradek_admin::settings::Setting;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -14,7 +15,7 @@ use serde::{Deserialize, Serialize};
 use super::{queue, tone};
 use crate::chart::{Chart, Unit};
 use crate::history::{Curve, DAY_MS, HOUR_MS, History, LagCurves, MAX_SERIES};
-use crate::html::{Column, Paging, Table, facts, figures, headline, link, live, message, section, status};
+use crate::html::{Column, Paging, Table, facts, figures, headline, link, live, message, owned_by, section, status};
 use crate::json::Json;
 use crate::layout::{Page, Section};
 use crate::measurements::{REFRESH_SECONDS, lag_records, lag_time, missing, optional};
@@ -107,6 +108,7 @@ async fn read(caller: &Caller, history: &History, name: &str) -> Result<Report, 
     let mut group = survey.group(name).await?;
     let now = format::now_ms();
     history.measure_lag(&mut survey, std::slice::from_mut(&mut group), now).await;
+    count_dead_letters(&mut survey, std::slice::from_mut(&mut group)).await;
     survey.add_verdicts(std::slice::from_mut(&mut group), now).await;
     let settings = survey.group_settings(&group).await?;
     Ok(Report { group, settings, missing: survey.missing().iter().cloned().chain(history.failure()).collect() })
@@ -159,11 +161,28 @@ async fn page(
     };
     let offers = |right| console.options().allow_changes && group.rights.allows(right);
     let actions = html! {
+        @if group.is_queue() && offers(Right::AlterConfigs) {
+            a.button href=(urls::group_page(&name, "change-settings")) { "Change settings" }
+        }
         @if offers(Right::Read) { a.button href=(urls::group_page(&name, "reset")) { "Reset offsets" } }
         @if offers(Right::Delete) { a.button.danger href=(urls::group_page(&name, "delete")) { "Delete group" } }
     };
-    let page = Page::new(Section::Groups, &name).crumb("Groups", "/groups").actions(actions);
-    Ok(page.body(live("group", REFRESH_SECONDS, content)))
+    let page = if group.is_queue() {
+        Page::new(Section::Queues, &name).crumb("Queues", urls::QUEUES)
+    } else {
+        Page::new(Section::Groups, &name).crumb("Groups", "/groups")
+    };
+    // Without the resources the page only lacks this note. The forms read them again.
+    let owner = console.group_owner(&name).await.ok().flatten();
+    Ok(page.actions(actions).body(html! {
+        @if let Some(owner) = owner {
+            details {
+                summary { "This group belongs to the resource " code { (owner.name) } }
+                div.stack { (owned_by(&owner)) }
+            }
+        }
+        (live("group", REFRESH_SECONDS, content))
+    }))
 }
 
 fn key_figures(group: &Group) -> Html {
