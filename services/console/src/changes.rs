@@ -1,14 +1,22 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Changes to topics, deleted topics, groups, users, ACLs and replicas. Forms and API operations both build a
-//! [`Change`], which can reach the brokers only through [`Change::apply`].
+//! Changes to topics, deleted topics, groups, queues, users, ACLs, quotas, replicas and schemas.
+//! Forms and API operations both build a [`Change`], which can reach the cluster only through [`Change::apply`].
+mod amount;
 mod change;
 mod cleanup;
+mod controls;
+mod defaults;
 mod deleted_topics;
 mod form;
 mod groups;
 mod input;
 mod object;
+mod queues;
+mod quotas;
+mod registry;
 mod replicas;
+mod schemas;
+mod tiering;
 mod topics;
 mod users;
 mod yaml;
@@ -17,10 +25,14 @@ use axum::extract::State;
 use axum::http::StatusCode;
 use axum::response::IntoResponse as _;
 use odradek_admin::backup::StartedRestore;
+use odradek_admin::queue::CreatedQueue;
+use odradek_admin::quota::AlteredQuota;
 use odradek_admin::reassignment::MovePlan;
 use odradek_admin::reset::{self, ResetPlan, ResetRequest};
 use odradek_admin::topic::{AlteredTopic, CreatedTopic};
+use odradek_admin::trim::TrimPlan;
 use odradek_admin::user::User;
+use odradek_registry_client::SubjectVersion;
 use schemars::JsonSchema;
 use serde::de::DeserializeOwned;
 
@@ -31,15 +43,19 @@ use crate::session::Caller;
 use crate::state::Console;
 use change::{Change, ExecutedReset};
 
-static FORMS: [&form::Form; 15] = [
+static FORMS: [&form::Form; 24] = [
     &topics::CREATE,
     &topics::ADD_PARTITIONS,
     &topics::CHANGE_SETTINGS,
+    &tiering::ENABLE,
+    &topics::EMPTY,
     &topics::DELETE,
     &deleted_topics::RESTORE,
     &deleted_topics::PURGE,
     &replicas::MOVE,
     &replicas::CANCEL,
+    &queues::CREATE,
+    &queues::CHANGE_SETTINGS,
     &groups::RESET,
     &groups::DELETE,
     &users::CREATE,
@@ -47,6 +63,11 @@ static FORMS: [&form::Form; 15] = [
     &users::DELETE,
     &users::CREATE_ACL,
     &users::DELETE_ACL,
+    &quotas::SET,
+    &quotas::CHANGE,
+    &quotas::REMOVE,
+    &schemas::REGISTER,
+    &schemas::SET_COMPATIBILITY,
 ];
 
 pub(crate) fn register(routes: &mut Routes) {
@@ -87,6 +108,20 @@ pub(crate) fn register(routes: &mut Routes) {
     add(routes, change("/changes/delete-user", "deleteUser", "Deletes a user; its ACLs stay."), Change::DeleteUser);
     add(routes, change("/changes/create-acl", "createAcl", "Creates an ACL."), Change::CreateAcl);
     add(routes, change("/changes/delete-acl", "deleteAcl", "Deletes exactly this ACL."), Change::DeleteAcl);
+    let empty_topic =
+        change("/changes/empty-topic", "emptyTopic", "Deletes all records of a topic, and keeps the topic.");
+    add(routes, empty_topic.returns::<TrimPlan>(), Change::EmptyTopic);
+    let create_queue = change("/changes/create-queue", "createQueue", "Creates the missing parts of a queue.");
+    add(routes, create_queue.returns::<CreatedQueue>(), Change::CreateQueue);
+    let alter_group = change("/changes/alter-group", "alterGroup", "Changes the settings of a queue or another group.");
+    add(routes, alter_group, Change::AlterGroup);
+    let alter_quota = change("/changes/alter-quota", "alterQuota", "Sets and removes the limits of a quota.");
+    add(routes, alter_quota.returns::<AlteredQuota>(), Change::AlterQuota);
+    let summary = "Adds a version to a subject, unless the subject has this schema already.";
+    let register_schema = change("/changes/register-schema", "registerSchema", summary);
+    add(routes, register_schema.returns::<SubjectVersion>(), Change::RegisterSchema);
+    let summary = "Sets the compatibility level of a subject.";
+    add(routes, change("/changes/set-compatibility", "setCompatibility", summary), Change::SetCompatibility);
 }
 
 /// Adds an operation of the API whose body is the request of a change.

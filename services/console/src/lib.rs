@@ -39,6 +39,7 @@ mod options;
 mod order;
 mod platform;
 mod problem;
+mod quota_scope;
 mod records;
 mod render;
 mod routes;

@@ -118,6 +118,7 @@ impl From<odradek_registry_client::Error> for Problem {
             // The status 401 would lead to the console's login.
             Refused { status: 401 | 403, .. } => StatusCode::FORBIDDEN,
             Refused { status: 404, .. } => StatusCode::NOT_FOUND,
+            Refused { status: 409, .. } => StatusCode::CONFLICT,
             Refused { status: 400 | 422, .. } | Invalid(_) => StatusCode::BAD_REQUEST,
             Refused { .. } | Unavailable(_) => StatusCode::SERVICE_UNAVAILABLE,
         };

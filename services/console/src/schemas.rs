@@ -26,6 +26,7 @@ use difference::{LineChange, SchemaLine};
 
 /// Subjects on a page. Each takes a request to the registry.
 const ROWS: usize = 50;
+const REGISTER: &str = "/register-schema";
 
 pub(crate) fn register(routes: &mut Routes) {
     routes.page("/schemas", list_page);
@@ -64,7 +65,7 @@ struct BaseQuery {
 }
 
 /// The registry, and the memory for its responses.
-fn open(console: &Console, caller: &Caller) -> Result<(Registry, Permit), Problem> {
+pub(crate) fn open(console: &Console, caller: &Caller) -> Result<(Registry, Permit), Problem> {
     Ok((console.registry(caller)?, console.reserve_result(caller.limit_key(), MAX_RESPONSE_BYTES)?))
 }
 
@@ -133,7 +134,10 @@ async fn list_page(
         [name, badge(one.format), html! { (one.version) }, html! { (one.id) }]
     });
     let columns = [Column::long("Subject"), Column::text("Format"), Column::number("Version"), Column::number("Id")];
-    Ok(Page::new(Section::Schemas, "Schemas").body(html! {
+    // A registry does not report permissions, so each account has the buttons.
+    let actions =
+        html! { @if console.options().allow_changes { a.button.primary href=(REGISTER) { "Register schema" } } };
+    Ok(Page::new(Section::Schemas, "Schemas").actions(actions).body(html! {
         (search_form("/schemas", "Search subjects", &query.q, "subjects", ""))
         div #subjects.stack {
             @if !names.is_empty() {
@@ -170,7 +174,14 @@ async fn subject_page(
     ];
     let describe = Command::new("schema describe").argument(subject).option("--version", version);
     let page = Page::new(Section::Schemas, subject).crumb("Schemas", "/schemas").subtitle(badge(definition.format()));
-    Ok(page.body(html! {
+    let form = |path| urls::with_query(path, &[("subject", subject)]);
+    let actions = html! {
+        @if console.options().allow_changes {
+            a.button href=(form("/schema/compatibility")) { "Set compatibility" }
+            a.button href=(form(REGISTER)) { "Register new version" }
+        }
+    };
+    Ok(page.actions(actions).body(html! {
         (facts(properties.into_iter().chain(references)))
         @if description.versions.len() > 1 { (version_form(&description, changes.as_ref().map_or(*version, |(from, _)| *from))) }
         @if let Some((from, lines)) = changes.filter(|(from, _)| from != version) {

@@ -8,7 +8,7 @@ use axum::extract::{Path, Query, State};
 use maud::{Html, ToHtml, html};
 use odradek_admin::acl::Operation as Right;
 use odradek_admin::overview::{Rows, Survey, TopicList, TopicSummary};
-use odradek_admin::settings::{Setting, topic_settings};
+use odradek_admin::settings::{Setting, TIERING, topic_settings, value_of};
 use odradek_admin::topic_name;
 use schemars::JsonSchema;
 use serde::Deserialize;
@@ -199,15 +199,22 @@ async fn settings_page(
     let rights = Survey::new(&mut client).topic_rights(&topic).await?;
     let offers = |right| console.options().allow_changes && rights.allows(right);
     let summary = topic_summary::read(&mut client, &name).await;
+    let found = settings::read(topic_settings(&mut client, &topic)).await;
+    let value = |name| found.as_ref().ok().and_then(|found| value_of(found, name));
+    let can_be_tiered = !topic.belongs_to_brokers()
+        && value(TIERING).is_some_and(|enabled| enabled.eq_ignore_ascii_case("false"))
+        && value("cleanup.policy").is_some_and(|policy| !policy.contains("compact"));
     let page = Page::topic(&name, TopicTab::Settings).subtitle(summary).actions(html! {
         @if offers(Right::AlterConfigs) {
             a.button href=(urls::topic_page(&name, "change-settings")) { "Change settings" }
+            @if can_be_tiered { a.button href=(urls::topic_page(&name, "enable-tiering")) { "Enable tiered storage" } }
         }
         @if offers(Right::Delete) && !topic.belongs_to_brokers() {
+            a.button.danger href=(urls::topic_page(&name, "empty")) { "Empty topic" }
             a.button.danger href=(urls::topic_page(&name, "delete")) { "Delete topic" }
         }
     });
-    let found = match settings::read(topic_settings(&mut client, &topic)).await {
+    let found = match found {
         Ok(found) => found,
         Err(problem) => return Ok(page.status(problem.status).body(notice(Tone::Bad, message(&problem.detail)))),
     };

@@ -99,16 +99,20 @@ struct Directory {
     acls: Readable<Acl>,
     quotas: Readable<Quota>,
     may_change: bool,
+    may_change_quotas: bool,
 }
 
 impl Directory {
     async fn read(console: &Console, caller: &Caller) -> Result<Self, Problem> {
         let mut client = caller.client().await?;
+        let rights = if console.options().allow_changes { Some(rights::of_cluster(&mut client).await?) } else { None };
+        let offers = |operation| rights.is_some_and(|rights| rights.allows(operation));
         Ok(Self {
             users: readable(user::list(&mut client).await, "users", acl::Operation::Describe)?,
             acls: read_acls(&mut client).await?,
             quotas: readable(quota::list(&mut client).await, "quotas", acl::Operation::DescribeConfigs)?,
-            may_change: may_change(console, &mut client).await?,
+            may_change: offers(acl::Operation::Alter),
+            may_change_quotas: offers(acl::Operation::AlterConfigs),
         })
     }
 }

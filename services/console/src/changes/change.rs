@@ -5,12 +5,17 @@ use axum::http::StatusCode;
 use maud::{Html, html};
 use odradek_admin::acl::{self, Acl};
 use odradek_admin::backup::{self, DeletedTopicId, RestoreRequest};
+use odradek_admin::group::{self, GroupChange};
+use odradek_admin::queue::{self, NewQueue};
+use odradek_admin::quota::{self, QuotaChange};
 use odradek_admin::reassignment::{self, Move};
 use odradek_admin::reset::{self, ResetPlan, ResetRequest, Target};
 use odradek_admin::topic::{self, NewTopic, TopicChange};
 use odradek_admin::user::{self, NewPassword};
-use odradek_admin::{Command, Error, group, retention};
+use odradek_admin::{Command, Error, retention, trim};
 use odradek_client::{Client, Subject};
+use odradek_registry_client::{Registry, Setting, explain_refusal};
+use odradek_service::Permit;
 use odradek_wire::ErrorCode;
 use odradek_wire::via;
 use schemars::JsonSchema;
@@ -19,13 +24,14 @@ use serde_json::{Value, json};
 use tracing::Instrument as _;
 
 use super::object::Object;
+use super::registry::{LevelChange, NewSchema};
 use crate::format::count;
 use crate::html::command_line;
 use crate::options::Options;
 use crate::problem::Problem;
 use crate::session::Caller;
 use crate::state::Console;
-use crate::{change_log, urls};
+use crate::{change_log, quota_scope, schemas, urls};
 
 /// The checkbox with which a visitor accepts the losses of a change.
 pub(super) const CONFIRMED: &str = "confirmed";
@@ -37,11 +43,14 @@ pub(super) const SHOWN_WARNING: &str = "warning";
 pub(super) enum Change {
     CreateTopic(NewTopic),
     AlterTopic(TopicChange),
+    EmptyTopic(Deletion),
     DeleteTopic(Deletion),
     RestoreTopic(RestoreRequest),
     PurgeTopic(DeletedTopicId),
     MoveReplicas(Move),
     CancelMove(MoveToCancel),
+    CreateQueue(NewQueue),
+    AlterGroup(GroupChange),
     ResetOffsets(ResetRequest),
     DeleteGroup(Deletion),
     CreateUser(NewPassword),
@@ -49,9 +58,12 @@ pub(super) enum Change {
     DeleteUser(Deletion),
     CreateAcl(Acl),
     DeleteAcl(Acl),
+    AlterQuota(QuotaChange),
+    RegisterSchema(NewSchema),
+    SetCompatibility(LevelChange),
 }
 
-/// The topic, group or user to delete.
+/// The topic, group or user to delete, or the topic to empty.
 #[derive(Debug, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub(super) struct Deletion {
@@ -161,8 +173,15 @@ impl Change {
             Self::RestoreTopic(RestoreRequest { topic, .. }) | Self::PurgeTopic(topic) => {
                 Object::DeletedTopic(topic.name.clone())
             }
-            Self::ResetOffsets(ResetRequest { group: name, .. }) | Self::DeleteGroup(Deletion { name }) => {
+            Self::EmptyTopic(Deletion { name }) => Object::Records(name.clone()),
+            Self::CreateQueue(new) => Object::Queue(new.name.clone()),
+            Self::AlterGroup(GroupChange { name, .. }) | Self::DeleteGroup(Deletion { name }) => {
                 Object::Group(name.clone())
+            }
+            Self::ResetOffsets(request) => Object::Offsets(request.group.clone()),
+            Self::AlterQuota(change) => Object::quota(&change.entity),
+            Self::RegisterSchema(NewSchema { subject, .. }) | Self::SetCompatibility(LevelChange { subject, .. }) => {
+                Object::Subject(subject.clone())
             }
             Self::CreateUser(NewPassword { name, .. })
             | Self::SetPassword(NewPassword { name, .. })
@@ -172,7 +191,8 @@ impl Change {
     }
 
     /// The command that does the same. It never has a password.
-    pub(super) fn command(&self) -> Command {
+    pub(super) fn command(&self, options: &Options) -> Command {
+        let registry = || options.registry.as_ref().map(|registry| registry.borrow().urls());
         match self {
             Self::CreateTopic(new) => new.command(),
             Self::AlterTopic(change) => change.command(),
@@ -188,15 +208,22 @@ impl Change {
             Self::DeleteUser(Deletion { name }) => user::delete_command(name),
             Self::CreateAcl(acl) => acl.create_command(),
             Self::DeleteAcl(acl) => acl.delete_command(),
+            Self::EmptyTopic(Deletion { name }) => trim::empty_command(name),
+            Self::CreateQueue(new) => new.command(),
+            Self::AlterGroup(change) => change.command(),
+            Self::AlterQuota(change) => change.command(),
+            Self::RegisterSchema(new) => new.command().options("--registry", registry()),
+            Self::SetCompatibility(change) => change.command().options("--registry", registry()),
         }
     }
 
-    /// Fails with the field [`CONFIRMED`] if the change deletes records or copies although it is no deletion.
+    /// Fails with the field [`CONFIRMED`] if the change loses records, copies or failed jobs although it is no deletion.
     pub(super) async fn check_losses(&self, caller: &Caller) -> Result<(), Failure> {
         let mut client = caller.client().await.map_err(Problem::from)?;
         let warnings = match self {
             Self::AlterTopic(change) => retention::warnings(&mut client, change).await?,
             Self::MoveReplicas(request) => Vec::from_iter(reassignment::plan(&mut client, request).await?.warning()),
+            Self::AlterGroup(change) => Vec::from_iter(change.warning()),
             _ => Vec::new(),
         };
         if warnings.is_empty() {
@@ -232,6 +259,12 @@ impl Change {
             Self::DeleteUser(_) => ("delete user", name),
             Self::CreateAcl(acl) => ("create ACL", describe(acl)),
             Self::DeleteAcl(acl) => ("delete ACL", describe(acl)),
+            Self::EmptyTopic(_) => ("empty topic", name),
+            Self::CreateQueue(_) => ("create queue", name),
+            Self::AlterGroup(_) => ("alter group", name),
+            Self::AlterQuota(change) => ("alter quota", quota_scope::describe(&change.entity)),
+            Self::RegisterSchema(_) => ("register schema", name),
+            Self::SetCompatibility(_) => ("set compatibility", name),
         }
     }
 
@@ -258,10 +291,17 @@ impl Change {
         if let Some(resource) = object.resource(console, &mut client).await? {
             return Err(Problem::owned(&object.to_string(), &resource.owner).into());
         }
-        Ok(self.execute(&mut client, &object, console.options()).await?)
+        Box::pin(self.execute(console, caller, &mut client, &object)).await
     }
 
-    async fn execute(&self, client: &mut Client, object: &Object, options: &Options) -> Result<Done, Error> {
+    async fn execute(
+        &self,
+        console: &Console,
+        caller: &Caller,
+        client: &mut Client,
+        object: &Object,
+    ) -> Result<Done, Failure> {
+        let options = console.options();
         Ok(match self {
             Self::CreateTopic(new) => {
                 Done::new("Created topic", object, ".").with(topic::create(client, new, false).await?)
@@ -325,15 +365,109 @@ impl Change {
             }
             Self::DeleteAcl(old) => {
                 if acl::delete(client, std::slice::from_ref(old)).await?.is_empty() {
-                    return Err(Error::Conflict(
-                        "this ACL does not exist; `odradek acl list` lists the ACLs".to_owned(),
-                    ));
+                    return Err(Problem::conflict("this ACL does not exist; `odradek acl list` lists the ACLs").into());
                 }
                 let undo = Some(command_line(options, old.create_command()));
                 Done { undo, ..Done::new("Deleted the ACL of", object, ".") }
             }
+            Self::EmptyTopic(_) => empty_topic(client, object).await?,
+            Self::CreateQueue(new) => create_queue(client, new, object).await?,
+            Self::AlterGroup(change) => {
+                group::alter(client, change, false).await?;
+                Done::new("Changed the settings of group", object, ".")
+            }
+            Self::AlterQuota(change) => alter_quota(client, change, object, options).await?,
+            Self::RegisterSchema(new) => register_schema(console, caller, new, object).await?,
+            Self::SetCompatibility(change) => set_compatibility(console, caller, change, object).await?,
         })
     }
+}
+
+async fn empty_topic(client: &mut Client, object: &Object) -> Result<Done, Error> {
+    let plan = trim::plan_emptying(client, object.name()).await?;
+    if plan.partitions.is_empty() {
+        return Ok(Done::new("Topic", object, " was already empty.").with(plan));
+    }
+    trim::execute(client, &plan).await?;
+    Ok(Done::new("Emptied topic", object, &format!(", which had up to {}.", count(plan.offsets(), "record")))
+        .with(plan))
+}
+
+async fn create_queue(client: &mut Client, new: &NewQueue, object: &Object) -> Result<Done, Error> {
+    let created = Box::pin(queue::create(client, new)).await?;
+    let verb = if created.created { "Created queue" } else { "Applied the settings to the existing queue" };
+    let letters = match &created.dead_letter_topic {
+        Some(topic) => format!("its dead letters in {topic}"),
+        None => "it skips failed jobs".to_owned(),
+    };
+    let rest = format!(". Its jobs are in topic {}, and {letters}. {}", created.topic, created.warnings.join(" "));
+    Ok(Done::new(verb, object, rest.trim_end()).with(created))
+}
+
+async fn alter_quota(
+    client: &mut Client,
+    change: &QuotaChange,
+    object: &Object,
+    options: &Options,
+) -> Result<Done, Error> {
+    let before = quota::limits_of(client, &change.entity).await?;
+    let altered = quota::alter(client, change, false).await?;
+    let mut undo = QuotaChange { entity: change.entity.clone(), ..QuotaChange::default() };
+    for name in altered.limits.keys() {
+        match before.get(name) {
+            Some(limit) => undo.set.extend([(name.clone(), limit.to_string())]),
+            None => undo.unset.push(name.clone()),
+        }
+    }
+    let is_removed = change.set.is_empty() && before.keys().all(|name| change.unset.contains(name));
+    let verb = if is_removed { "Removed the quota of" } else { "Set the quota of" };
+    Ok(Done { undo: Some(command_line(options, undo.command())), ..Done::new(verb, object, ".") }.with(altered))
+}
+
+/// The registry for a change. Its audit log names the visitor's address, as the brokers' log does.
+fn open_registry(console: &Console, caller: &Caller, object: &Object) -> Result<(Registry, Permit), Problem> {
+    // Without a name, the path of the request would address the whole registry.
+    if object.name().is_empty() {
+        return Err(Problem::bad_request("the name of the subject must not be empty"));
+    }
+    let (registry, memory) = schemas::open(console, caller)?;
+    // Otherwise each visitor who can log in would have the permissions of that account.
+    if caller.account().is_some() && registry.has_separate_account() {
+        return Err(Problem::forbidden(
+            "this console reaches the schema registry with an account of its own, so it cannot make this change with \
+             yours; run the command with your account",
+        ));
+    }
+    Ok((registry.via(via::current().map(|via| via.to_string())), memory))
+}
+
+async fn register_schema(
+    console: &Console,
+    caller: &Caller,
+    new: &NewSchema,
+    object: &Object,
+) -> Result<Done, Failure> {
+    let (registry, _memory) = open_registry(console, caller, object)?;
+    let registered = registry.register(&new.subject, &new.definition(), false).await.map_err(|error| {
+        let problem =
+            explain_refusal(&error, "the schema", &new.subject).map_or_else(|| error.into(), Problem::conflict);
+        let is_about_schema = [StatusCode::BAD_REQUEST, StatusCode::CONFLICT].contains(&problem.status);
+        Failure { problem, fields: Vec::from_iter(is_about_schema.then_some("schema")) }
+    })?;
+    let verb = format!("The schema is version {} of subject", registered.version);
+    let done = Done::new(&verb, object, &format!(", with id {}.", registered.id));
+    Ok(Done { url: urls::schema(&registered.subject, registered.version), ..done }.with(registered))
+}
+
+async fn set_compatibility(
+    console: &Console,
+    caller: &Caller,
+    change: &LevelChange,
+    object: &Object,
+) -> Result<Done, Problem> {
+    let (registry, _memory) = open_registry(console, caller, object)?;
+    registry.change_setting(Setting::Compatibility, Some(&change.subject), &change.level).await?;
+    Ok(Done::new("The compatibility level of subject", object, &format!(" is now {}.", change.level)))
 }
 
 /// Resets offsets. Explicit ones come from a preview, so the nearest offset that still exists does not replace them.

@@ -8,7 +8,7 @@ use odradek_admin::{Error, recoverability, topic_name};
 use odradek_client::Client;
 
 use super::change::Change;
-use super::form::{Context, Form, Kind, Right};
+use super::form::{Context, Form, Kind, Load, Right};
 use super::input::Input;
 use super::object::Object;
 use crate::format;
@@ -23,7 +23,7 @@ pub(super) static RESTORE: Form = Form {
     kind: Kind::Plain,
     object,
     right: Right::OnCluster(Operation::AlterConfigs),
-    load: |client, input| Box::pin(load_restore(client, input)),
+    load: Load::Brokers(|client, input| Box::pin(load_restore(client, input))),
     fields: |input| {
         vec![
             Field::text("newName", "Name of the restored topic", input.get("newName"))
@@ -48,7 +48,7 @@ pub(super) static PURGE: Form = Form {
     kind: Kind::NamedDeletion,
     object,
     right: Right::OnCluster(Operation::AlterConfigs),
-    load: |client, input| Box::pin(load_purge(client, input)),
+    load: Load::Brokers(|client, input| Box::pin(load_purge(client, input))),
     fields: |input| {
         vec![Field::text("confirm", "Name of the topic", input.get("confirm")).hint("Type it to confirm.").required()]
     },

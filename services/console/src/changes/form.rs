@@ -14,6 +14,7 @@ use maud::{Html, html};
 use odradek_admin::acl::Operation;
 use odradek_admin::{Command, Error, rights};
 use odradek_client::Client;
+use odradek_registry_client::Registry;
 
 use super::change::{CONFIRMED, Change, Failure, SHOWN_WARNING};
 use super::input::Input;
@@ -26,7 +27,7 @@ use crate::problem::Problem;
 use crate::routes::Routes;
 use crate::session::Caller;
 use crate::state::Console;
-use crate::urls;
+use crate::{schemas, urls};
 
 const PREVIEW: &str = "/preview";
 
@@ -41,10 +42,16 @@ pub(super) struct Form {
     pub(super) object: fn(&Input) -> Object,
     /// What the account needs to see the form. The brokers decide about the change itself.
     pub(super) right: Right,
-    /// Reads the current state of the object, and gives the fields their first values.
-    pub(super) load: for<'a> fn(&'a mut Client, &'a mut Input) -> BoxFuture<'a, Result<Context, Error>>,
+    pub(super) load: Load,
     pub(super) fields: fn(&Input) -> Vec<Field<'_>>,
     pub(super) parse: fn(&Input) -> Result<Change, Error>,
+}
+
+/// Reads the current state of the object, and gives the fields their first values.
+#[derive(Clone, Copy)]
+pub(super) enum Load {
+    Brokers(for<'a> fn(&'a mut Client, &'a mut Input) -> BoxFuture<'a, Result<Context, Error>>),
+    Registry(for<'a> fn(&'a Registry, &'a mut Input) -> BoxFuture<'a, Result<Context, Problem>>),
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -136,7 +143,7 @@ impl Form {
         let label = resource.map_or("CLI equivalent", |_| "The resource with this change");
         let text = match (change, resource) {
             (Err(error), _) => Command::invalid_input(error),
-            (Ok(change), None) => command_line(console.options(), change.command()),
+            (Ok(change), None) => command_line(console.options(), change.command(console.options())),
             (Ok(change), Some(resource)) => return yaml::equivalent(resource, &change),
         };
         (label.to_owned(), text)
@@ -156,7 +163,13 @@ impl Form {
             let mut client = caller.client().await.map_err(Problem::from)?;
             self.check_right(&mut client, &object).await?;
             resource = object.resource(console, &mut client).await?;
-            Ok::<_, Failure>((self.load)(&mut client, &mut input).await?)
+            Ok::<_, Failure>(match self.load {
+                Load::Brokers(load) => load(&mut client, &mut input).await?,
+                Load::Registry(load) => {
+                    let (registry, _memory) = schemas::open(console, caller)?;
+                    load(&registry, &mut input).await?
+                }
+            })
         };
         let context = match read.await {
             Ok(context) => context,
@@ -191,7 +204,8 @@ impl Form {
     /// Whether the fields help to write the spec of a resource, or name another object.
     fn is_in_spec(&self) -> bool {
         let input = Input::default();
-        let is_in_spec = |field: &Field<'_>| ["name", "partitions", "settings", "principal"].contains(&field.name());
+        let names = ["name", "partitions", "settings", "principal", "local.retention.ms", "producer_byte_rate"];
+        let is_in_spec = |field: &Field<'_>| names.contains(&field.name());
         (self.fields)(&input).iter().any(is_in_spec)
     }
 
@@ -209,7 +223,7 @@ impl Form {
         let fields = (self.fields)(input);
         let has_name = fields.iter().any(|field| field.name() == "name");
         let (label, action) = match self.kind {
-            // A new topic or user only needs another name.
+            // A new topic, queue or user only needs another name.
             _ if is_owned && !has_name => ("Show the YAML", preview_url.clone()),
             Kind::Previewed => ("Preview", preview_url.clone()),
             _ => (self.label, self.url(input)),

@@ -8,7 +8,7 @@ use odradek_admin::{Error, parse_partition, topic_name};
 use odradek_client::Client;
 
 use super::change::{Change, Deletion};
-use super::form::{Context, Form, Kind, Right};
+use super::form::{Context, Form, Kind, Load, Right};
 use super::input::Input;
 use super::object::Object;
 use crate::format::{NONE, count, number};
@@ -34,9 +34,9 @@ pub(super) static RESET: Form = Form {
     path: "/group/reset",
     keys: &["name"],
     kind: Kind::Previewed,
-    object,
+    object: |input| Object::Offsets(input.get("name").to_owned()),
     right: Right::OnObject(Operation::Read),
-    load: |client, input| Box::pin(load_preview(client, input)),
+    load: Load::Brokers(|client, input| Box::pin(load_preview(client, input))),
     fields: |input| {
         vec![
             Field::text("topic", "Topic", input.get("topic"))
@@ -63,16 +63,12 @@ pub(super) static DELETE: Form = Form {
     path: "/group/delete",
     keys: &["name"],
     kind: Kind::NamedDeletion,
-    object,
+    object: |input| Object::Group(input.get("name").to_owned()),
     right: Right::OnObject(Operation::Delete),
-    load: |client, input| Box::pin(load_deletion(client, input)),
+    load: Load::Brokers(|client, input| Box::pin(load_deletion(client, input))),
     fields: |input| vec![Field::text("confirm", "Name of the group", input.get("confirm")).hint("Type it to confirm.")],
     parse: |input| Ok(Change::DeleteGroup(Deletion { name: input.get("name").to_owned() })),
 };
-
-fn object(input: &Input) -> Object {
-    Object::Group(input.get("name").to_owned())
-}
 
 fn request(input: &Input) -> Result<ResetRequest, Error> {
     let topics = input.get("topic").split_whitespace().map(topic_name).collect::<Result<Vec<_>, _>>()?;

@@ -21,6 +21,8 @@ const CHECKBOXES: &str = "replicas";
 #[derive(Clone, Default)]
 pub(super) struct Input {
     values: BTreeMap<String, String>,
+    /// What the fields show while they are empty. A request cannot set these texts.
+    defaults: BTreeMap<String, String>,
     has_placeholders: bool,
 }
 
@@ -46,7 +48,7 @@ impl<S: Send + Sync> FromRequest<S> for Input {
         }
         values.extend(in_query.map(|(name, value)| (name.into_owned(), value.into_owned())));
         values.extend(path.iter().map(|(name, value)| (name.to_owned(), value.to_owned())));
-        Ok(Self { values, has_placeholders: false })
+        Ok(Self { values, ..Self::default() })
     }
 }
 
@@ -66,7 +68,17 @@ impl Input {
         self.values.insert(name.to_owned(), value);
     }
 
-    /// The same for the command of an unfinished form: [`Self::required`] returns the field's name in capitals.
+    /// Says which value applies if a field stays empty.
+    pub(super) fn set_default(&mut self, name: &str, value: &str) {
+        self.defaults.insert(name.to_owned(), format!("Default: {value}"));
+    }
+
+    /// The text for an empty field, with the default if it is known: `Default: 7 d`.
+    pub(super) fn default_of(&self, name: &str) -> &str {
+        self.defaults.get(name).map_or("The brokers' default", String::as_str)
+    }
+
+    /// A copy for the command of an unfinished form: [`Self::required`] returns the field's name in capitals.
     pub(super) fn with_placeholders(&self) -> Self {
         Self { has_placeholders: true, ..self.clone() }
     }

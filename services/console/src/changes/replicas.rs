@@ -7,7 +7,7 @@ use odradek_admin::{Error, topic_name};
 use odradek_client::Client;
 
 use super::change::{Change, MoveToCancel, broker_list};
-use super::form::{Context, Form, Kind, Right};
+use super::form::{Context, Form, Kind, Load, Right};
 use super::input::{Input, parse_number};
 use super::topics::object;
 use crate::format::{NONE, count};
@@ -26,7 +26,7 @@ pub(super) static MOVE: Form = Form {
     kind: Kind::Plain,
     object,
     right: Right::OnCluster(Operation::Alter),
-    load: |client, input| Box::pin(load_move(client, input)),
+    load: Load::Brokers(|client, input| Box::pin(load_move(client, input))),
     fields: |input| {
         let brokers: Vec<&str> = input.get("brokers").split_terminator(", ").take(MAX_CHOICES).collect();
         let leaders: Vec<_> =
@@ -57,12 +57,12 @@ pub(super) static CANCEL: Form = Form {
     kind: Kind::Plain,
     object,
     right: Right::OnCluster(Operation::Alter),
-    load: |_, input| {
+    load: Load::Brokers(|_, input| {
         input.preset("partition", 0);
         let text =
             html! { p { "The partition keeps the replicas that it had before the move. The new copies are deleted." } };
         Box::pin(async { Ok(Context::introduction(text)) })
-    },
+    }),
     fields: |input| vec![Field::number("partition", "Partition", input.get("partition")).required()],
     parse: |input| {
         Ok(Change::CancelMove(MoveToCancel {

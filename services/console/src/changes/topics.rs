@@ -1,19 +1,19 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The forms that create, change and delete topics.
+//! The forms that create, change, empty and delete topics.
 use maud::html;
 use odradek_admin::acl::Operation;
-use odradek_admin::settings::topic_settings;
+use odradek_admin::settings::{topic_settings, value_of};
 use odradek_admin::topic::{NewTopic, TopicChange};
-use odradek_admin::{Error, recoverability, topic_name};
+use odradek_admin::{Error, recoverability, topic_name, trim};
 use odradek_client::Client;
 
 use super::change::{Change, Deletion};
-use super::cleanup;
-use super::form::{Context, Form, Kind, Right};
+use super::form::{Context, Form, Kind, Load, Right};
 use super::input::Input;
 use super::object::Object;
-use crate::format::{NONE, count};
-use crate::html::{Column, Field, Table, Tone, message, notice, section};
+use super::{cleanup, controls, defaults};
+use crate::format::count;
+use crate::html::{Field, Tone, message, notice};
 use crate::urls;
 
 pub(super) static CREATE: Form = Form {
@@ -24,17 +24,17 @@ pub(super) static CREATE: Form = Form {
     object,
     // An ACL for the name of the topic is enough.
     right: Right::Unknown,
-    load: |_, _| Box::pin(async { Ok(Context::default()) }),
+    load: Load::Brokers(|client, input| Box::pin(load_creation(client, input))),
     fields: |input| {
         let fields = [
             Field::text("name", "Name", input.get("name"))
                 .hint("Letters, digits, dots, hyphens and underscores.")
                 .required(),
             Field::number("partitions", "Partitions", input.get("partitions"))
-                .placeholder("The brokers' default")
+                .placeholder(input.default_of("partitions"))
                 .hint("At most this number of members of a group read at once. It can grow later, but not shrink."),
             Field::number("replicas", "Replication factor", input.get("replicas"))
-                .placeholder("The brokers' default")
+                .placeholder(input.default_of("replicas"))
                 .hint("The number of brokers that have a copy of each record."),
         ];
         fields.into_iter().chain(setting_fields(input)).collect()
@@ -44,7 +44,7 @@ pub(super) static CREATE: Form = Form {
             name: input.required("name")?,
             partitions: input.optional_number("partitions")?,
             replicas: input.optional_number("replicas")?,
-            settings: cleanup::all_settings(input)?,
+            settings: cleanup::CONTROLS.all_settings(input)?,
         }))
     },
 };
@@ -56,7 +56,7 @@ pub(super) static ADD_PARTITIONS: Form = Form {
     kind: Kind::Plain,
     object,
     right: Right::OnObject(Operation::Alter),
-    load: |client, input| Box::pin(load_partitions(client, input)),
+    load: Load::Brokers(|client, input| Box::pin(load_partitions(client, input))),
     fields: |input| {
         vec![Field::number("partitions", "Partitions", input.get("partitions")).hint("The new total.").required()]
     },
@@ -73,9 +73,21 @@ pub(super) static CHANGE_SETTINGS: Form = Form {
     kind: Kind::Plain,
     object,
     right: Right::OnObject(Operation::AlterConfigs),
-    load: |client, input| Box::pin(load_settings(client, input)),
+    load: Load::Brokers(|client, input| Box::pin(load_settings(client, input))),
     fields: setting_fields,
     parse: parse_settings,
+};
+
+pub(super) static EMPTY: Form = Form {
+    label: "Empty topic",
+    path: "/topics/{name}/empty",
+    keys: &[],
+    kind: Kind::NamedDeletion,
+    object: |input| Object::Records(input.get("name").to_owned()),
+    right: Right::OnObject(Operation::Delete),
+    load: Load::Brokers(|client, input| Box::pin(load_emptying(client, input))),
+    fields: confirmation_field,
+    parse: |input| Ok(Change::EmptyTopic(Deletion { name: input.get("name").to_owned() })),
 };
 
 pub(super) static DELETE: Form = Form {
@@ -85,15 +97,17 @@ pub(super) static DELETE: Form = Form {
     kind: Kind::NamedDeletion,
     object,
     right: Right::OnObject(Operation::Delete),
-    load: |client, input| Box::pin(load_deletion(client, input)),
-    fields: |input| {
-        vec![Field::text("confirm", "Name of the topic", input.get("confirm")).hint("Type it to confirm.").required()]
-    },
+    load: Load::Brokers(|client, input| Box::pin(load_deletion(client, input))),
+    fields: confirmation_field,
     parse: |input| Ok(Change::DeleteTopic(Deletion { name: input.get("name").to_owned() })),
 };
 
 pub(super) fn object(input: &Input) -> Object {
     Object::Topic(input.get("name").trim().to_owned())
+}
+
+fn confirmation_field(input: &Input) -> Vec<Field<'_>> {
+    vec![Field::text("confirm", "Name of the topic", input.get("confirm")).hint("Type it to confirm.").required()]
 }
 
 fn setting_fields(input: &Input) -> Vec<Field<'_>> {
@@ -108,6 +122,11 @@ async fn count_partitions(client: &mut Client, input: &Input) -> Result<usize, E
     Ok(topics.iter().map(|topic| topic.partitions.len()).sum())
 }
 
+async fn load_creation(client: &mut Client, input: &mut Input) -> Result<Context, Error> {
+    defaults::load(client, input, &[]).await;
+    Ok(Context::default())
+}
+
 async fn load_partitions(client: &mut Client, input: &mut Input) -> Result<Context, Error> {
     let partitions = count_partitions(client, input).await?;
     input.preset("partitions", partitions + 1);
@@ -120,36 +139,44 @@ async fn load_partitions(client: &mut Client, input: &mut Input) -> Result<Conte
 
 async fn load_settings(client: &mut Client, input: &mut Input) -> Result<Context, Error> {
     let settings = topic_settings(client, &topic_name(input.get("name"))?).await?;
-    let (own, defaults): (Vec<_>, Vec<_>) = settings.iter().partition(|setting| setting.changed);
-    // A value that is hidden, or does not fit on a line, is not in the form, and so it stays as it is.
-    let lines = own.iter().filter_map(|setting| Some(format!("{}={}", setting.name, setting.value.as_ref()?)));
-    let lines: String = lines.filter(|line| !line.contains(char::is_control)).map(|line| line + "\n").collect();
-    input.preset("before", &lines);
-    let others: Vec<&str> = lines.lines().filter(|line| !cleanup::preset(input, line)).collect();
-    input.preset("settings", others.join("\n"));
-    let rows = defaults.iter().map(|setting| {
-        let value = setting.value.as_deref().filter(|value| !value.is_empty()).unwrap_or(NONE);
-        [html! { span.mono { (setting.name) } }, html! { span.mono { (value) } }]
-    });
-    let table = Table::new("Defaults", [Column::long("Setting"), Column::long("Default")]).rows(rows);
+    defaults::load(client, input, &settings).await;
+    let before = cleanup::CONTROLS.load(input, &settings);
     Ok(Context {
         introduction: html! {
-            input type="hidden" name="before" value=(input.get("before"));
+            (before)
             p {
                 "An empty field has the brokers' default. "
                 a href=(urls::topic_page(input.get("name"), "settings")) { "All settings with their descriptions" }
             }
         },
-        details: section("Defaults", table),
+        details: controls::defaults_table(&settings),
     })
 }
 
-/// Only settings that the visitor has edited are changes. Another client may have changed other settings meanwhile.
 fn parse_settings(input: &Input) -> Result<Change, Error> {
-    let (before, mut set) = (input.settings("before")?, cleanup::all_settings(input)?);
-    let unset = before.keys().filter(|name| !set.contains_key(*name)).cloned().collect();
-    set.retain(|name, value| before.get(name) != Some(value));
+    let (set, unset) = controls::edits(input, cleanup::CONTROLS.all_settings(input)?)?;
     Ok(Change::AlterTopic(TopicChange { name: input.get("name").to_owned(), partitions: None, set, unset }))
+}
+
+async fn load_emptying(client: &mut Client, input: &mut Input) -> Result<Context, Error> {
+    let (name, topic) = (input.get("name"), topic_name(input.get("name"))?);
+    let records = count(trim::plan_emptying(client, name).await?.offsets(), "record");
+    let remains = recoverability::of_topic(client, &topic).await.after_trim();
+    // Delete does not include the permission to read the settings. The brokers then report the policy themselves.
+    let settings = topic_settings(client, &topic).await.unwrap_or_default();
+    Ok(Context::introduction(html! {
+        @if value_of(&settings, "cleanup.policy").is_some_and(|policy| !policy.contains("delete")) {
+            (notice(Tone::Neutral, message("the brokers empty a topic only if its `cleanup.policy` contains `delete`")))
+        }
+        (notice(Tone::Warning, html! {
+            "This deletes all records of topic " strong { (name) } ", at present up to " (records) ". Groups and queues \
+             lose the records that they have not read. " (message(&remains))
+        }))
+        p {
+            "The topic keeps its partitions and settings, and new records continue its offsets. "
+            a href=(urls::topic_page(name, "groups")) { "See which groups read it" }
+        }
+    }))
 }
 
 async fn load_deletion(client: &mut Client, input: &mut Input) -> Result<Context, Error> {

@@ -6,7 +6,7 @@ use odradek_admin::acl::{Acl, CLUSTER_NAME, Operation, PatternType, Permission, 
 use odradek_admin::user::NewPassword;
 
 use super::change::{Change, Deletion};
-use super::form::{Context, Form, Kind, Right};
+use super::form::{Context, Form, Kind, Load, Right};
 use super::input::Input;
 use super::object::Object;
 use crate::html::{Column, Field, Table, Tone, facts, notice, section};
@@ -27,10 +27,10 @@ pub(super) static CREATE: Form = Form {
     kind: Kind::Plain,
     object: |input| Object::user(input.get("name").trim()),
     right: Right::OnCluster(Operation::Alter),
-    load: |_, _| {
+    load: Load::Brokers(|_, _| {
         let text = html! { p { "The user logs in with SCRAM-SHA-256 or SCRAM-SHA-512. ACLs say what it may do." } };
         Box::pin(async { Ok(Context::introduction(text)) })
-    },
+    }),
     fields: |input| vec![Field::text("name", "Name", input.get("name")).required(), password_field()],
     parse: |input| Ok(Change::CreateUser(new_password(input.required("name")?, input))),
 };
@@ -42,7 +42,7 @@ pub(super) static SET_PASSWORD: Form = Form {
     kind: Kind::Plain,
     object: |input| Object::user(input.get("name")),
     right: Right::OnCluster(Operation::Alter),
-    load: |_, input| {
+    load: Load::Brokers(|_, input| {
         let text = html! {
             p {
                 "The old password of " strong { bdi { (input.get("name")) } } " ends at once. Its clients need the new "
@@ -50,7 +50,7 @@ pub(super) static SET_PASSWORD: Form = Form {
             }
         };
         Box::pin(async { Ok(Context::introduction(text)) })
-    },
+    }),
     fields: |_| vec![password_field()],
     parse: |input| Ok(Change::SetPassword(new_password(input.get("name").to_owned(), input))),
 };
@@ -62,13 +62,13 @@ pub(super) static DELETE: Form = Form {
     kind: Kind::NamedDeletion,
     object: |input| Object::user(input.get("name")),
     right: Right::OnCluster(Operation::Alter),
-    load: |_, input| {
+    load: Load::Brokers(|_, input| {
         let text = html! {
             "This deletes the password of " strong { bdi { (input.get("name")) } } ", so its clients cannot log in any "
             "more. Its ACLs and quotas stay, and apply to a later user of the same name."
         };
         Box::pin(async { Ok(Context::introduction(notice(Tone::Warning, text))) })
-    },
+    }),
     fields: |input| vec![Field::text("confirm", "Name of the user", input.get("confirm")).hint("Type it to confirm.")],
     parse: |input| Ok(Change::DeleteUser(Deletion { name: input.get("name").to_owned() })),
 };
@@ -80,7 +80,7 @@ pub(super) static CREATE_ACL: Form = Form {
     kind: Kind::Plain,
     object: |input| Object::Principal(input.get("principal").trim().to_owned()),
     right: Right::OnCluster(Operation::Alter),
-    load: |_, input| Box::pin(std::future::ready(Ok(prepare_acl(input)))),
+    load: Load::Brokers(|_, input| Box::pin(std::future::ready(Ok(prepare_acl(input))))),
     fields: acl_fields,
     parse: |input| {
         let acl = parse_acl(input)?;
@@ -100,7 +100,7 @@ pub(super) static DELETE_ACL: Form = Form {
     kind: Kind::Deletion,
     object: |input| Object::Principal(input.get("principal").to_owned()),
     right: Right::OnCluster(Operation::Alter),
-    load: |_, input| Box::pin(std::future::ready(describe_deletion(input))),
+    load: Load::Brokers(|_, input| Box::pin(std::future::ready(describe_deletion(input)))),
     fields: |_| Vec::new(),
     parse: |input| Ok(Change::DeleteAcl(parse_acl(input)?)),
 };

@@ -1,7 +1,11 @@
 // SPDX-License-Identifier: Apache-2.0
 //! Shows a change to an object that a resource manages, such as a `Topic`, as the updated YAML of that resource. The
 //! console only displays the YAML, and never writes the resource.
+use std::collections::BTreeMap;
+
 use odradek_admin::acl::{Acl, PatternType, Permission, ResourceType, WILDCARD};
+use odradek_admin::plain_value;
+use odradek_admin::quota::QuotaChange;
 use serde_json::{Value, json};
 
 use super::change::Change;
@@ -39,14 +43,27 @@ fn edit(spec: &mut Value, change: &Change, name: &str) -> Option<String> {
             if let Some(partitions) = change.partitions {
                 spec["partitions"] = json!(partitions);
             }
-            for (setting, value) in &change.set {
-                spec["config"][setting] = value.parse::<i64>().map_or_else(|_| json!(value), Value::from);
-            }
-            if let Some(config) = spec.get_mut("config").and_then(Value::as_object_mut) {
-                config.retain(|setting, _| !change.unset.contains(setting));
-            }
+            edit_config(spec, &change.set, &change.unset);
             return None;
         }
+        Change::AlterGroup(change) => {
+            edit_config(spec, &change.set, &change.unset);
+            return None;
+        }
+        Change::CreateQueue(new) => {
+            edit_config(spec, &new.settings, &[]);
+            let mut topics = spec["queueTopics"].as_array().cloned().unwrap_or_default();
+            let topic = new.topic.as_deref().or(topics.is_empty().then_some(new.name.as_str())).map(Value::from);
+            topics.extend(topic.filter(|topic| !topics.contains(topic)));
+            spec["queueTopics"] = Value::Array(topics);
+            "This resource has the name already. Choose another name, or make it a queue like this.\n\
+             The topics of that queue need Topic resources."
+        }
+        Change::DeleteGroup(_) => {
+            spec["deletionPolicy"] = json!("Delete");
+            "Apply this, then delete the resource: the group is deleted with its offsets and settings."
+        }
+        Change::AlterQuota(change) => return edit_quotas(spec, change),
         Change::DeleteTopic(_) => {
             spec["deletionPolicy"] = json!("Delete");
             "Apply this, then delete the resource: the topic is deleted with all its records."
@@ -70,11 +87,48 @@ fn edit(spec: &mut Value, change: &Change, name: &str) -> Option<String> {
             "spec.authorization.acls lists the ACLs of the user; the operator removes all others."
         }
         Change::CreateTopic(_) | Change::CreateUser(_) => "This resource has the name already; choose another name.",
-        Change::ResetOffsets(_) | Change::DeleteGroup(_) | Change::RestoreTopic(_) | Change::PurgeTopic(_) => {
-            return None;
-        }
+        Change::ResetOffsets(_)
+        | Change::EmptyTopic(_)
+        | Change::RestoreTopic(_)
+        | Change::PurgeTopic(_)
+        | Change::RegisterSchema(_)
+        | Change::SetCompatibility(_) => return None,
     };
     Some(note.to_owned())
+}
+
+fn edit_config(spec: &mut Value, set: &BTreeMap<String, String>, unset: &[String]) {
+    for (setting, value) in set {
+        // A resource takes no units.
+        let value = plain_value(setting, value).unwrap_or_else(|_| value.clone());
+        let typed = value.parse::<i64>().map(Value::from).or_else(|_| value.parse::<bool>().map(Value::from));
+        spec["config"][setting] = typed.unwrap_or_else(|_| json!(value));
+    }
+    if let Some(config) = spec.get_mut("config").and_then(Value::as_object_mut) {
+        config.retain(|setting, _| !unset.contains(setting));
+    }
+}
+
+/// Returns a note if the spec has no field for a limit.
+fn edit_quotas(spec: &mut Value, change: &QuotaChange) -> Option<String> {
+    let mut note = None;
+    for (name, limit) in change.limits().ok()? {
+        let field = match name {
+            "producer_byte_rate" => "producerByteRate",
+            "consumer_byte_rate" => "consumerByteRate",
+            "controller_mutation_rate" => "controllerMutationRate",
+            _ => {
+                note = Some(format!("A User resource has no field for {name}, and the operator removes that limit."));
+                continue;
+            }
+        };
+        match limit {
+            Some(limit) if limit.fract() == 0.0 => spec["quotas"][field] = json!(limit as i64),
+            Some(limit) => spec["quotas"][field] = json!(limit),
+            None => _ = spec.get_mut("quotas").and_then(Value::as_object_mut).map(|quotas| quotas.remove(field)),
+        }
+    }
+    note
 }
 
 fn password_note(spec: &Value, name: &str) -> String {
@@ -156,6 +210,7 @@ fn remove_rule(spec: &mut Value, rule: &Value, operation: &str) -> bool {
 #[cfg(test)]
 mod tests {
     use odradek_admin::acl::Operation;
+    use odradek_admin::quota::QuotaEntity;
     use odradek_admin::topic::TopicChange;
 
     use super::*;
@@ -184,6 +239,20 @@ mod tests {
         };
         assert_eq!(edit(&mut spec, &Change::AlterTopic(change), "orders"), None);
         assert_eq!(spec, json!({"partitions": 4, "config": {"retention.ms": 5, "cleanup.policy": "compact"}}));
+    }
+
+    #[test]
+    fn limits_go_into_the_spec_as_numbers_unless_it_has_no_field_for_them() {
+        let mut spec = json!({"quotas": {"consumerByteRate": 1}});
+        let set =
+            [("producer_byte_rate", "2 KiB/s"), ("controller_mutation_rate", "0.5"), ("request_percentage", "9%")];
+        let change = QuotaChange {
+            entity: vec![QuotaEntity { kind: "user".into(), name: Some("shop".into()) }],
+            set: set.map(|(name, limit)| (name.into(), limit.into())).into(),
+            unset: vec!["consumer_byte_rate".into()],
+        };
+        assert!(edit(&mut spec, &Change::AlterQuota(change), "shop").unwrap().contains("request_percentage"));
+        assert_eq!(spec, json!({"quotas": {"producerByteRate": 2048, "controllerMutationRate": 0.5}}));
     }
 
     #[test]

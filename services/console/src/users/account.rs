@@ -36,6 +36,9 @@ pub(super) async fn page(
         @else if directory.users.is_ok() && name != WILDCARD { "No password in the cluster" }
     };
     let actions = html! {
+        @if directory.may_change_quotas && name != WILDCARD {
+            a.button href=(urls::with_query("/set-quota", &[("user", &name)])) { "Set quota" }
+        }
         @if directory.may_change {
             @if directory.acls.is_ok() {
                 a.button href=(urls::with_query("/create-acl", &[("principal", &principal)])) { "Create ACL" }
@@ -56,7 +59,7 @@ pub(super) async fn page(
         if quotas.is_empty() {
             return html! { p.muted { "There is no quota for this user, and no default for all users." } };
         }
-        quota_table(&quotas)
+        quota_table(&quotas, directory.may_change_quotas)
     });
     let title = if principal == ALL_USERS { "All accounts" } else { &name };
     Ok(Page::new(Section::Users, title).crumb("Users", "/users").subtitle(subtitle).actions(actions).body(html! {

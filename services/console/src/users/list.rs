@@ -82,9 +82,12 @@ pub(super) async fn page(
         let matches =
             |it: &&Quota| it.entity.iter().any(|part| query.matches(part.name.as_deref().unwrap_or("default")));
         let quotas: Vec<_> = quotas.iter().filter(matches).collect();
-        query.list("quotas", "quota", &quotas, "No client has a limit.", quota_table)
+        query.list("quotas", "quota", &quotas, "No client has a limit.", |quotas| {
+            quota_table(quotas, directory.may_change_quotas)
+        })
     });
     let actions = html! {
+        @if directory.may_change_quotas { a.button href="/set-quota" { "Set quota" } }
         @if directory.may_change {
             @if directory.acls.is_ok() { a.button href="/create-acl" { "Create ACL" } }
             a.button.primary href="/create-user" { "Create user" }

@@ -7,7 +7,7 @@ use odradek_admin::quota::Quota;
 
 use crate::format::{self, NONE};
 use crate::html::{Column, Table, Tone, badge, link, status};
-use crate::urls;
+use crate::{quota_scope, urls};
 
 /// Rows on a page of a list: about two screens.
 pub(super) const PAGE_SIZE: usize = 50;
@@ -128,7 +128,7 @@ pub(super) fn acl_table(acls: &[&Acl], may_change: bool) -> Html {
     html! { (table) (left_out(acls.len())) }
 }
 
-pub(super) fn quota_table(quotas: &[&Quota]) -> Html {
+pub(super) fn quota_table(quotas: &[&Quota], may_change: bool) -> Html {
     const RATES: [&str; 2] = ["producer_byte_rate", "consumer_byte_rate"];
     let columns = [
         Column::long("Applies to"),
@@ -154,8 +154,16 @@ pub(super) fn quota_table(quotas: &[&Quota]) -> Html {
         });
         let others = quota.limits.iter().filter(|(name, _)| !RATES.contains(&name.as_str()));
         let others: Vec<String> = others.map(|(name, limit)| format!("{name}={limit}")).collect();
-        [entity, produce, consume, html! { @if others.is_empty() { span.muted { (NONE) } } (others.join(", ")) }]
+        let others = html! { @if others.is_empty() { span.muted { (NONE) } } (others.join(", ")) };
+        let action = |verb: &str, path| {
+            let label = format!("{verb} the quota of {}", quota_scope::describe(&quota.entity));
+            html! { a href=(quota_scope::url(path, &quota.entity)) aria-label=(label) { (verb) } }
+        };
+        // A row has only as many cells as the table has columns.
+        let actions = html! { (action("Change", "/change-quota")) " · " (action("Remove", "/remove-quota")) };
+        [entity, produce, consume, others, actions]
     });
+    let columns = columns.into_iter().chain(may_change.then(|| Column::number("Change").unsorted()));
     let table = Table::new("Quotas", columns).rows(rows).partial(quotas.len() > MAX_ROWS).to_html();
     html! { (table) (left_out(quotas.len())) p.hint { "Each limit applies on each broker." } }
 }
