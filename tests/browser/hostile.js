@@ -211,6 +211,9 @@ async function stateOf({ client, url }, name) {
     committed: await client.committed(name, name),
     acls: (await admin.describeAcls(any)).resources,
     users: await (await callApi(url, ["/api/v1/users"])).json(),
+    starts: (await admin.fetchTopicOffsets(name)).map(({ low }) => low),
+    quotas: await (await callApi(url, ["/api/v1/quotas"])).json(),
+    subjects: await (await callApi(url, ["/api/v1/subjects"])).json(),
   };
 }
 

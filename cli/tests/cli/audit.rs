@@ -203,9 +203,15 @@ fn changes_through_the_services_are_logged_with_the_person_and_the_address() {
     let api = follower.api.with_header(&team);
     api.succeed("PUT /config/a-value", &json!({"compatibility": "NONE"})).unwrap();
     assert_eq!(api.call("DELETE /subjects/a-value?permanent=true", &Value::Null).unwrap().0, 404);
+    let console = company.start_console(&["--registry", &follower.api.url()]);
+    let level = r#"{"subject":"a-value","level":"FULL"}"#;
+    assert_eq!(console.send("POST /api/v1/changes/set-compatibility", &headers, level).status, 204);
+    let shared = company.start_console(&["--registry", &follower.api.url().replace("://", "://shared:secret@")]);
+    let refused = shared.send("POST /api/v1/changes/set-compatibility", &headers, level);
+    assert!(refused.status == 403 && refused.body.contains("an account of its own"), "{refused:?}");
     let log = || std::fs::read_to_string(leader.process.log()).unwrap();
     let events = || parse_lines(&log());
-    wait_until("the last result", || events().len() == 6);
+    wait_until("the last result", || events().len() == 8);
     let expected = [
         "RegisterSchema - begun",
         "RegisterSchema - ok",
@@ -213,10 +219,12 @@ fn changes_through_the_services_are_logged_with_the_person_and_the_address() {
         "SetConfig schema-registry 127.0.0.1 ok",
         "DeleteSubject schema-registry 127.0.0.1 begun",
         "DeleteSubject schema-registry 127.0.0.1 failed",
+        "SetConfig schema-registry 127.0.0.1, console 127.0.0.1 begun",
+        "SetConfig schema-registry 127.0.0.1, console 127.0.0.1 ok",
     ];
     assert_eq!(summaries(&events(), &["action", "via", "result"]), expected);
     let common = summaries(&events(), &["service", "type", "resource", "name", "principal", "address"]);
-    assert_eq!(common, vec![format!("schema-registry change subject a-value {ALICE} 127.0.0.1"); 6]);
+    assert_eq!(common, vec![format!("schema-registry change subject a-value {ALICE} 127.0.0.1"); 8]);
     assert!(!log().contains("CONFIDENTIAL"));
 }
 

@@ -225,6 +225,32 @@ fn deleted_topic_changes() -> [Change; 2] {
     ]
 }
 
+/// The changes of records, queues, quotas and schemas. The browser check `forms` tests their success.
+fn further_changes() -> [Change; 6] {
+    let change =
+        |operation, json, url: &str, form: &str| Change { operation, json, url: url.into(), form: form.into() };
+    let quota = json!({"entity": [{"kind": "user", "name": "bob"}], "set": {"producer_byte_rate": "1"}});
+    let settings = json!({"name": "q", "set": {"share.delivery.count.limit": "3"}});
+    [
+        change("empty-topic", json!({"name": "t"}), "/topics/t/empty", "confirm=t"),
+        change("create-queue", json!({"name": "q"}), "/create-queue", "name=q"),
+        change("alter-group", settings, "/group/change-settings?name=q", "share.delivery.count.limit=3"),
+        change("alter-quota", quota, "/set-quota", "scope=user&user=bob&producer_byte_rate=1"),
+        change(
+            "register-schema",
+            json!({"subject": "t", "schema": "{}"}),
+            "/register-schema",
+            "subject=t&schema=%7B%7D",
+        ),
+        change(
+            "set-compatibility",
+            json!({"subject": "t", "level": "NONE"}),
+            "/schema/compatibility?subject=t",
+            "level=NONE",
+        ),
+    ]
+}
+
 /// The text between two others.
 fn between<'a>(text: &'a str, start: &str, end: &str) -> &'a str {
     let found = text.split_once(start).and_then(|(_, rest)| rest.split_once(end));
@@ -312,12 +338,13 @@ fn changes_are_refused_by_default_from_other_origins_without_rights_and_for_reso
         assert!(response.status == status && response.body.contains(text), "{text}: {response:?}");
     };
     for by_form in [false, true] {
-        for change in changes("t", "bob", 0).into_iter().chain(deleted_topic_changes()) {
+        for change in changes("t", "bob", 0).into_iter().chain(deleted_topic_changes()).chain(further_changes()) {
             refused(change.send(&reading, by_form, NOTHING, "same-origin"), 403, "--allow-changes");
             for site in ["same-site", "cross-site"] {
                 refused(change.send(&console, by_form, &admin, site), 403, "another origin");
             }
-            refused(change.send(&console, by_form, &shop, "same-origin"), 403, "ACLs do not allow");
+            let reason = if change.url.contains("schema") { "of the schema registry" } else { "ACLs do not allow" };
+            refused(change.send(&console, by_form, &shop, "same-origin"), 403, reason);
         }
         for change in changes("owned", "shop", 0).iter().filter(|change| !change.url.starts_with("/group")) {
             refused(change.send(&console, by_form, &admin, "same-origin"), 409, "belongs to the");

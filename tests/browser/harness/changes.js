@@ -136,6 +136,38 @@ export function changesOf(name) {
       ["/changes/delete-acl", acl("Read")],
       aclTool("--remove", "Read"),
     ),
+    // forms.js tries the changes without a tool with different accounts.
+    change("Empty topic", null, [`${topic}/empty`, { confirm: name }], ["/changes/empty-topic", { name }]),
+    change(
+      "Create queue",
+      null,
+      ["/create-queue", { name: `${name}-jobs` }],
+      ["/changes/create-queue", { name: `${name}-jobs` }],
+    ),
+    change(
+      "Change the settings of a queue",
+      null,
+      [`/group/change-settings?name=${name}-jobs`, { settings: "share.delivery.count.limit=3" }],
+      ["/changes/alter-group", { name: `${name}-jobs`, set: { "share.delivery.count.limit": "3" } }],
+    ),
+    change(
+      "Set quota",
+      null,
+      ["/set-quota", { scope: "user", user: name, producer_byte_rate: "1024" }],
+      ["/changes/alter-quota", { entity: [{ kind: "user", name }], set: { producer_byte_rate: "1024" } }],
+    ),
+    change(
+      "Register schema",
+      null,
+      ["/register-schema", { subject: name, schema: '"int"' }],
+      ["/changes/register-schema", { subject: name, schema: '"int"' }],
+    ),
+    change(
+      "Set compatibility",
+      null,
+      [`/schema/compatibility?subject=${name}`, { level: "NONE" }],
+      ["/changes/set-compatibility", { subject: name, level: "NONE" }],
+    ),
     change(
       "Delete topic",
       `${topic}/settings`,

@@ -60,6 +60,7 @@ async function startDev({ oauth, resources, settings, hasConsole, hasDemo, hasAu
     listeners: oauth ? ready.listeners : { open: ready.bootstrapServers },
     url: ready.console && new URL(ready.console).origin,
     registry: ready.schemaRegistry,
+    bucket: ready.tieredStorage,
     /** Runs `odradek dev broker` with these arguments. */
     broker: (...words) => run(odradek, ["dev", "broker", ...words.map(String), `--control=${ready.control}`]),
   };

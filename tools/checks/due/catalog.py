@@ -222,7 +222,7 @@ WITH_CLIENTS = [
     *target("check-console", {
         "pages": part(
             "make check-console ARGS='first-day first-day-kafka shop hostile accounts accounts-kafka layout failures clients "
-            "clusters tables'",
+            "clusters tables forms'",
             20, build="build_programs odradek", needs=GO),
         "speed": part("make check-console ARGS='special-records speed'", 8, build="build_dist odradek", needs_idle_machine=True),
     }, setup="make setup-console", days=14, evidence=r"^check-console: passed", failure=r"^ *✖ |  MISSED$|^check-console: failed"),
