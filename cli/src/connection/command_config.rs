@@ -137,7 +137,7 @@ fn interpret(settings: &Properties, files: &mut Files) -> Result<ClientConfig> {
     };
     let tls = if has_tls { Some(stores::tls(settings, files)?) } else { None };
     let sasl = if has_sasl { login::sasl(settings, files)? } else { None };
-    Ok(ClientConfig { bootstrap, tls, sasl })
+    Ok(ClientConfig { tls, sasl, ..ClientConfig::plaintext(bootstrap) })
 }
 
 #[cfg(test)]
@@ -167,7 +167,8 @@ mod tests {
         assert_eq!(
             format!("{:?}", interpret_text(&text).unwrap()),
             "ClientConfig { bootstrap: [\"a:1\", \"b:9092\"], tls: Some(Tls { authorities: 1, has_identity: false, \
-             checks_names: false, .. }), sasl: Some(Sasl { mechanism: \"SCRAM-SHA-256\", user: Some(\"alice\") }) }"
+             checks_names: false, .. }), sasl: Some(Sasl { mechanism: \"SCRAM-SHA-256\", user: Some(\"alice\") }), \
+             client_id: None }"
         );
         assert!(interpret_text(OAUTH).unwrap().sasl.is_none());
     }

@@ -8,6 +8,7 @@ use std::io::ErrorKind;
 use std::ops::{Deref, DerefMut};
 use std::time::Duration;
 
+use odradek_wire::Text;
 use odradek_wire::client::{self as wire, ClientError, ClientOptions, ClientStream};
 use tokio::net::TcpStream;
 use tokio::time::{Instant, sleep, timeout};
@@ -35,12 +36,20 @@ pub struct ClientConfig {
     pub tls: Option<Tls>,
     /// `None`: no login.
     pub sasl: Option<Sasl>,
+    /// Kafka's `client.id`, by which brokers list the client and choose its quotas. `None` stands for `odradek`.
+    pub client_id: Option<&'static str>,
 }
 
 impl ClientConfig {
     /// Without TLS and SASL.
     pub fn plaintext(bootstrap: Vec<String>) -> Self {
-        Self { bootstrap, tls: None, sasl: None }
+        Self { bootstrap, tls: None, sasl: None, client_id: None }
+    }
+
+    /// The same settings with this `client.id`.
+    #[must_use]
+    pub fn with_client_id(self, client_id: &'static str) -> Self {
+        Self { client_id: Some(client_id), ..self }
     }
 
     /// The SASL mechanisms of the first broker that responds; none if its listener has no SASL. Needs no account.
@@ -83,23 +92,29 @@ impl ClientConfig {
 #[derive(Debug)]
 pub(crate) struct Connection {
     wire: wire::Connection,
+    pub(crate) client_id: Text,
     /// When it must not be used for further requests, since the broker's session is about to end (KIP-368).
     retires: Option<Instant>,
 }
 
 impl Connection {
-    pub(crate) async fn open(address: &str, config: &ClientConfig, options: ClientOptions) -> Result<Self, Error> {
+    pub(crate) async fn open(address: &str, config: &ClientConfig, mut options: ClientOptions) -> Result<Self, Error> {
+        if let Some(client_id) = config.client_id {
+            options.client_id = Text::from_static(client_id);
+        }
+        let client_id = options.client_id.clone();
         let opened = async {
             let exchange = match &config.sasl {
                 Some(sasl) => Some(sasl.prepare().await?),
                 None => None,
             };
             let mut wire = connect_hedged(address, config, options).await?;
-            let Some(exchange) = exchange else { return Ok(Self { wire, retires: None }) };
+            let Some(exchange) = exchange else { return Ok(Self { wire, client_id, retires: None }) };
             let begun = Instant::now();
             let lifetime = within(AUTHENTICATION_TIMEOUT, exchange.run(&mut wire)).await?;
             Ok(Self {
                 wire,
+                client_id,
                 retires: lifetime.and_then(|lifetime| begun.checked_add(lifetime.mul_f64(SESSION_FACTOR))),
             })
         };
@@ -117,7 +132,8 @@ impl Connection {
         retires: Option<Instant>,
         options: ClientOptions,
     ) -> Result<Self, ClientError> {
-        Ok(Self { wire: wire::Connection::from_stream(stream, options).await?, retires })
+        let client_id = options.client_id.clone();
+        Ok(Self { wire: wire::Connection::from_stream(stream, options).await?, client_id, retires })
     }
 
     /// The stream, and when it retires. `None` after a failed call.

@@ -58,7 +58,11 @@ impl Shared {
     /// The brokers and the authorities of the service, without its own account and its client certificate.
     fn caller_config(&self, sasl: Option<Sasl>) -> ClientConfig {
         let own = self.cluster.borrow();
-        ClientConfig { bootstrap: own.bootstrap.clone(), tls: own.tls.clone().map(Tls::without_identity), sasl }
+        ClientConfig {
+            tls: own.tls.clone().map(Tls::without_identity),
+            sasl,
+            ..ClientConfig::plaintext(own.bootstrap.clone())
+        }
     }
 }
 

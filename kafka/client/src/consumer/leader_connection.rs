@@ -82,16 +82,17 @@ impl LeaderConnection {
     }
 
     fn new(broker: i32, address: String, connection: Connection, version: i16) -> Result<Self, Error> {
+        let client_id = Some(connection.client_id.clone());
         let Some((stream, retires)) = connection.into_stream() else {
             return Err(Error::Unreachable { address, cause: ClientError::Closed });
         };
-        let client_id = Some(ClientOptions::default().client_id);
         let header = RequestHeader { key: ApiKey::Fetch, version, correlation_id: 0, client_id, via: None };
         Ok(Self { broker, address, stream, retires, header })
     }
 
     /// A connection for other requests, without another login. `None` if it has failed.
     pub(super) async fn into_connection(self, options: ClientOptions) -> Option<Connection> {
+        let options = ClientOptions { client_id: self.header.client_id?, ..options };
         Connection::from_stream(self.stream, self.retires, options).await.ok()
     }
 
