@@ -7,6 +7,8 @@ body:
     value: >-
       **Do not report a vulnerability here.** Report it privately, as `SECURITY.md` in the repository describes.
       Issues are public: remove passwords, tokens, private keys and private records from all that you paste.
+      `odradek support-bundle` collects the versions, the status, the resources and the logs into one file. Look through it
+      before you attach it, since it names your topics, users and hosts.
 - type: textarea
   id: problem
   attributes:

@@ -121,6 +121,11 @@ impl ClusterOptions {
         Ok(receiver)
     }
 
+    /// The settings in the file, including its passwords. Empty if there is no usable file.
+    pub(crate) fn file_settings(&self) -> Vec<(String, String)> {
+        self.file().ok().flatten().map_or_default(CommandConfig::settings)
+    }
+
     /// As if only `--command-config` was given.
     pub(crate) fn of_file(path: &Path) -> Self {
         Self {

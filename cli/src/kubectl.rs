@@ -129,6 +129,22 @@ impl KubectlOptions {
         parse(&self.run(&Call { verb: "get", resources, options: &[], name: None }, &subject).await?, &subject)
     }
 
+    /// Returns the output of any command of kubectl that only reads. An error contains just kubectl's own message.
+    pub(crate) async fn output(&self, arguments: &[&str]) -> anyhow::Result<Vec<u8>> {
+        let mut command = Command::new("kubectl");
+        command.args(arguments).arg(REQUEST_TIMEOUT).args(self.shared_arguments());
+        let finished = timeout(TIMEOUT, finish(command)).await;
+        let finished = finished.map_err(|_| anyhow!("kubectl did not end within {} s", TIMEOUT.as_secs()))?;
+        let Finished { status, stdout, stderr } = finished.context("cannot run kubectl")?;
+        if stdout.len() as u64 >= MAX_OUTPUT {
+            bail!("the output of kubectl is larger than {} MiB", MAX_OUTPUT >> 20);
+        }
+        if !status.success() {
+            bail!("{}", last_line(&String::from_utf8_lossy(&stderr)));
+        }
+        Ok(stdout)
+    }
+
     /// Forwards a free local port to a port of a pod.
     pub(crate) async fn port_forward(&self, pod: &str, port: i32) -> anyhow::Result<PortForward> {
         let mut command = Command::new("kubectl");

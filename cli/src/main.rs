@@ -50,6 +50,7 @@ mod settings;
 mod shown_commands;
 mod status;
 mod store_options;
+mod support_bundle;
 mod tiered_storage;
 mod top;
 mod topic;
@@ -151,6 +152,8 @@ enum Command {
     DownloadPlugins(download_plugins::Arguments),
     /// Write the client files of a User on Kubernetes to a directory. Needs kubectl.
     ClientFiles(client_files::Arguments),
+    /// Collect the state of a cluster into one file, without secrets or records.
+    SupportBundle(Box<support_bundle::Arguments>),
     /// Print a completion script for a shell.
     Completion(completion::Arguments),
 }
@@ -194,6 +197,7 @@ fn run(arguments: Arguments) -> anyhow::Result<ExitCode> {
         Command::Connector(arguments) => runtime()?.block_on(connector::run(arguments)),
         Command::DownloadPlugins(arguments) => runtime()?.block_on(download_plugins::run(arguments)),
         Command::ClientFiles(arguments) => runtime()?.block_on(client_files::run(arguments)),
+        Command::SupportBundle(arguments) => runtime()?.block_on(support_bundle::run(*arguments)),
         Command::Completion(arguments) => completion::run(&arguments, Arguments::command()),
     }
 }

@@ -33,7 +33,8 @@ impl Progress {
         });
     }
 
-    fn show(&mut self, line: String) {
+    /// Replaces the line, which has to fit into the width of a terminal.
+    pub(crate) fn show(&mut self, line: String) {
         if line != self.shown && io::stderr().is_terminal() {
             let _ = write!(io::stderr(), "\r{}\r{line}", " ".repeat(self.shown.len()));
         }

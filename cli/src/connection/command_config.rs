@@ -12,7 +12,7 @@ use super::files::Files;
 use super::properties::Properties;
 use super::registry_settings::RegistrySettings;
 use super::stored_login::StoredLogin;
-use super::{BOOTSTRAP_VARIABLE, login, parse_address, stores};
+use super::{BOOTSTRAP_VARIABLE, jaas, login, parse_address, stores};
 use crate::output::UsageError;
 
 /// Settings of librdkafka that Java's client does not have.
@@ -56,6 +56,14 @@ impl CommandConfig {
             return Err(UsageError(message).into());
         }
         Ok(())
+    }
+
+    /// All settings of the file, followed by the options of its login module.
+    pub(super) fn settings(&self) -> Vec<(String, String)> {
+        let content = self.files.content(&self.path).unwrap_or_default();
+        let settings = Properties::parse(content).unwrap_or_default();
+        let options = settings.get("sasl.jaas.config").and_then(|text| jaas::options(text).ok()).unwrap_or_default();
+        settings.iter().chain(options.iter()).map(|(name, value)| (name.to_owned(), value.to_owned())).collect()
     }
 
     /// Whether [`Self::reload`] is possible.

@@ -30,6 +30,11 @@ impl Files {
         content
     }
 
+    /// What [`Self::read`] has returned for this path.
+    pub(super) fn content(&self, path: &Path) -> Option<&[u8]> {
+        self.0.iter().find(|(known, _)| known == path)?.1.as_deref()
+    }
+
     /// Whether they can be read again: pipes cannot.
     pub(crate) fn are_regular(&self) -> bool {
         self.0.iter().all(|(path, _)| path.is_file())
