@@ -48,6 +48,7 @@ mod schemas;
 mod security;
 mod status;
 mod streams_groups;
+mod support_bundle;
 mod terminal;
 mod tiered_storage;
 mod tokens;

@@ -4,6 +4,7 @@
 mod client_files;
 mod kinds;
 mod requests;
+mod support_bundle;
 
 use std::path::{Path, PathBuf};
 
