@@ -9,7 +9,7 @@ const START: &str = "{about-with-newline}\n{usage-heading} {usage}\n\n";
 /// The last group has all commands that no other one names.
 const GROUPS: [(&str, &[&str]); 6] = [
     ("Run", &["dev", "console", "registry", "rest-proxy"]),
-    ("Records", &["produce", "consume", "copy", "queue", "schema"]),
+    ("Records", &["produce", "consume", "copy", "perf", "queue", "schema"]),
     (
         "Administration",
         &[

@@ -34,6 +34,7 @@ mod login;
 mod manifest_files;
 mod next_steps;
 mod output;
+mod perf;
 mod plugin;
 mod produce;
 mod profile;
@@ -126,6 +127,8 @@ enum Command {
     Consume(consume::Arguments),
     /// Copy selected records to another topic.
     Copy(copy::Arguments),
+    /// Measure the throughput and the latency of any Kafka-compatible cluster.
+    Perf(perf::Arguments),
     /// Create, inspect, purge and redrive queues, and post their jobs to a URL.
     #[command(alias = "queues")]
     Queue(queue::Arguments),
@@ -186,6 +189,7 @@ fn run(arguments: Arguments) -> anyhow::Result<ExitCode> {
         Command::Produce(arguments) => runtime()?.block_on(produce::run(arguments)),
         Command::Consume(arguments) => runtime()?.block_on(consume::run(arguments)),
         Command::Copy(arguments) => runtime()?.block_on(copy::run(arguments)),
+        Command::Perf(arguments) => perf::run(&arguments),
         Command::Queue(arguments) => runtime()?.block_on(queue::run(arguments)),
         Command::Schema(arguments) => runtime()?.block_on(schema::run(arguments)),
         Command::Console(arguments) => runtime()?.block_on(console::run(*arguments)),

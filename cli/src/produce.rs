@@ -87,7 +87,7 @@ pub(crate) struct Arguments {
     #[arg(long)]
     empty_as_null: bool,
     /// A header of all records; may be repeated.
-    #[arg(short = 'H', long = "header", value_name = "NAME=VALUE", value_parser = parse_header)]
+    #[arg(short = 'H', long = "header", value_name = "NAME=VALUE", value_parser = parse_assignment)]
     headers: Vec<(String, String)>,
     /// Set the timestamps this far into the future. A queue with share.delay.by.timestamp=true delivers the jobs only then.
     /// Other consumers get them at once.
@@ -112,7 +112,7 @@ pub(crate) struct Arguments {
 }
 
 #[derive(Debug, Clone, Copy, ValueEnum)]
-enum AcksOption {
+pub(crate) enum AcksOption {
     #[value(alias = "-1")]
     All,
     #[value(name = "1")]
@@ -122,7 +122,7 @@ enum AcksOption {
 }
 
 #[derive(Debug, Clone, Copy, ValueEnum)]
-enum CompressionOption {
+pub(crate) enum CompressionOption {
     None,
     Gzip,
     Snappy,
@@ -130,8 +130,18 @@ enum CompressionOption {
     Zstd,
 }
 
+impl AcksOption {
+    pub(crate) fn acks(self) -> Acks {
+        match self {
+            Self::All => Acks::All,
+            Self::Leader => Acks::Leader,
+            Self::None => Acks::None,
+        }
+    }
+}
+
 impl CompressionOption {
-    fn codec(self) -> Compression {
+    pub(crate) fn codec(self) -> Compression {
         match self {
             Self::None => Compression::None,
             Self::Gzip => Compression::Gzip,
@@ -142,7 +152,7 @@ impl CompressionOption {
     }
 }
 
-fn parse_header(text: &str) -> Result<(String, String), String> {
+pub(crate) fn parse_assignment(text: &str) -> Result<(String, String), String> {
     let (name, value) = text.split_once('=').ok_or("expected NAME=VALUE")?;
     Ok((name.to_owned(), value.to_owned()))
 }
@@ -185,11 +195,7 @@ impl LineFormat {
 
 pub(crate) async fn run(arguments: Arguments) -> anyhow::Result<ExitCode> {
     let mut client = arguments.cluster.connect().await?;
-    let acks = match arguments.acks {
-        AcksOption::All => Acks::All,
-        AcksOption::Leader => Acks::Leader,
-        AcksOption::None => Acks::None,
-    };
+    let acks = arguments.acks.acks();
     let encoders = arguments.schemas.load(&arguments.cluster, &arguments.topic).await?;
     if arguments.create {
         let new = NewTopic { name: arguments.topic.to_string(), ..NewTopic::default() };

@@ -33,6 +33,7 @@ mod leaders;
 mod login;
 mod options;
 mod other_format;
+mod perf;
 mod plugins;
 mod process;
 mod profiles;
