@@ -143,7 +143,7 @@ const SCRIPTS: &str = "Scripts and tests";
 #[derive(Debug, Args)]
 #[command(next_help_heading = CLUSTER)]
 struct Options {
-    /// Run a demo shop: live orders, a compacted topic, Avro records, a queue with dead letters, and groups that keep up, are stuck or have stopped.
+    /// Run a demo shop: live orders, a compacted and a tiered topic, Avro records, a queue with dead letters, lagging groups, client metrics and a backup.
     #[arg(long, conflicts_with_all = ["files", "data_dir"])]
     demo: bool,
     /// Number of brokers; by default 1, or the number in the Cluster resource of --file.
@@ -242,12 +242,24 @@ impl Options {
         }
         Ok(self)
     }
+
+    /// Adds the broker settings of `--demo`. The user's own settings take precedence.
+    fn with_demo_settings(mut self) -> Self {
+        if self.demo {
+            let has_backup = self.tiered_storage.uses_default_store(&self.set);
+            self.set.splice(..0, demo::settings(has_backup));
+        }
+        self
+    }
 }
 
 pub(crate) fn run(arguments: Arguments) -> anyhow::Result<ExitCode> {
     match arguments.subcommand {
         Some(DevCommand::Broker(arguments)) => runtime()?.block_on(broker::run(arguments)),
-        None => run_brokers(&arguments.options.with_environment().map_err(|error| UsageError(format!("{error:#}")))?),
+        None => {
+            let options = arguments.options.with_environment().map_err(|error| UsageError(format!("{error:#}")))?;
+            run_brokers(&options.with_demo_settings())
+        }
     }
 }
 
@@ -432,7 +444,8 @@ async fn populate(
     if !options.demo {
         return Ok(None);
     }
-    Demo::prepare(demo_config(plan, properties)?).await.map(Some).context("cannot start the demo")
+    let has_tiered_topic = options.tiered_storage.uses_default_store(&options.set);
+    Demo::prepare(demo_config(plan, properties)?, has_tiered_topic).await.map(Some).context("cannot start the demo")
 }
 
 /// Adds the part of the demo that needs the registry. Only reports a failure, as [`start_service`] does.

@@ -88,6 +88,14 @@ impl TieredStorageOptions {
         }
     }
 
+    /// Whether the brokers get the directory in the data directory as their store, with these values of `--set`. The demo
+    /// uploads only to that store, since a user's bucket would keep its objects after the exit.
+    pub(super) fn uses_default_store(&self, set: &[String]) -> bool {
+        let mut settings = set.iter().filter_map(|pair| pair.split_once('='));
+        let enabled = settings.rfind(|(name, _)| *name == TIERED_STORAGE_ENABLE);
+        self.url.is_none() && enabled.is_none_or(|(_, value)| !value.trim().eq_ignore_ascii_case("false"))
+    }
+
     /// Fails if the store that a new cluster would get holds data in another format. All other problems of the store are
     /// left to the brokers.
     pub(super) async fn check_format(&self) -> Result<()> {

@@ -9,8 +9,9 @@ use odradek_admin::queue::{self, NewQueue};
 use odradek_client::{Acks, Client, Demand, ShareConsumer, ShareOptions, TopicWriter};
 use odradek_model::{Offset, TopicName};
 use odradek_wire::messages::AcknowledgeType;
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 
+use super::telemetry::{Role, Telemetry};
 use super::{COMMIT_INTERVAL, replicas, shop};
 
 const QUEUE: &str = "mailers";
@@ -19,7 +20,10 @@ const REJECTED_OFFSETS: [Offset; 3] = [1, 5, 8];
 /// One fetch can take all emails of the shop.
 const DEMAND: Demand = Demand { max_jobs: 20, max_bytes: usize::MAX, wait: Duration::from_secs(5) };
 
-pub(super) struct Mailer(ShareConsumer);
+pub(super) struct Mailer {
+    consumer: ShareConsumer,
+    telemetry: Telemetry,
+}
 
 impl Mailer {
     /// Creates the queue with its jobs.
@@ -34,10 +38,15 @@ impl Mailer {
         };
         queue::create(client, &new).await?;
         TopicWriter::new(client, topic.clone(), None, Acks::All).await?.write(shop::emails(now_ms())).await?;
-        Ok(Self(ShareConsumer::new(client.config().clone(), ShareOptions::new(QUEUE.to_owned(), topic))))
+        let consumer = ShareConsumer::new(client.config().clone(), ShareOptions::new(QUEUE.to_owned(), topic));
+        Ok(Self { consumer, telemetry: Telemetry::new(client.config().clone(), Role::Worker) })
     }
 
     pub(super) async fn run(self) {
+        tokio::join!(self.work(), self.telemetry.run());
+    }
+
+    async fn work(&self) {
         loop {
             if let Err(error) = self.take_jobs().await {
                 tracing::info!(group = QUEUE, %error, "the demo cannot take jobs; retrying");
@@ -47,14 +56,16 @@ impl Mailer {
     }
 
     async fn take_jobs(&self) -> Result<()> {
-        let jobs = self.0.receive(DEMAND).await?;
+        let begun = Instant::now();
+        let jobs = self.consumer.receive(DEMAND).await?;
+        self.telemetry.count_request(begun, jobs.as_slice().len());
         let mut outcomes = Vec::new();
         for job in jobs.as_slice() {
             let fails = REJECTED_OFFSETS.contains(&job.receipt.offset);
             outcomes.push((job.receipt, if fails { AcknowledgeType::Reject } else { AcknowledgeType::Accept }));
         }
         jobs.claim(outcomes.len());
-        for result in self.0.acknowledge(&outcomes).await {
+        for result in self.consumer.acknowledge(&outcomes).await {
             result?;
         }
         Ok(())

@@ -16,7 +16,7 @@ const COMMENT_FIELD: &str = r#",{"name":"comment","type":["null","string"],"defa
 /// Creates the topic, registers both versions, and writes records with each.
 pub(in crate::dev) async fn write_reviews(config: ClientConfig, registry: &Registry) -> Result<()> {
     let mut client = Client::connect(config).await?;
-    let topic = create_topic(&mut client, "reviews", ("retention.ms", "-1")).await?;
+    let topic = create_topic(&mut client, "reviews", &[("retention.ms", "-1")]).await?;
     let (subject, loader) = (subject_of(&topic, RecordPart::Value), Loader::default());
     for (added, age_ms) in [("", HOUR_MS), (COMMENT_FIELD, HOUR_MS / 2)] {
         let schema = format!(r#"{{"type":"record","name":"Review","namespace":"shop","fields":[{FIELDS}{added}]}}"#);

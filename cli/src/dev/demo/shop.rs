@@ -45,6 +45,14 @@ pub(super) fn order(number: i64, timestamp: i64) -> NewRecord {
     NewRecord { key: Some(name.into()), value: Some(value.into()), headers, timestamp }
 }
 
+/// A customer looks at a product.
+pub(super) fn click(number: i64, timestamp: i64) -> NewRecord {
+    let number = number.unsigned_abs() as usize;
+    let (name, product) = (CUSTOMERS[number % CUSTOMERS.len()].0, PRODUCTS[number / 5 % PRODUCTS.len()].0);
+    let value = format!(r#"{{"customer":"{name}","page":"/products/{product}"}}"#);
+    NewRecord { key: Some(name.into()), value: Some(value.into()), headers: Vec::new(), timestamp }
+}
+
 /// Each customer, updates of three, and one that is deleted by a tombstone.
 pub(super) fn customers(timestamp: i64) -> Vec<NewRecord> {
     const DELETED: (&str, &str) = ("josef", "Prague");
