@@ -339,7 +339,7 @@ impl ValidatedBatch {
 /// the batch, and allocates nothing per record: compressed batches are decompressed in steps into a buffer that
 /// each thread reuses. With Produce 0 to 2, a message set in format 0 or 1 is first converted to a batch.
 ///
-/// Adds the size of the records without compression to `scanned_bytes`, as far as it has read them, also after an error.
+/// Adds the size of the records without compression to `scanned_bytes`, as far as it has decompressed them, even after an error.
 ///
 /// # Errors
 /// Fails if the batch is corrupt, uses an unknown codec or exceeds a size limit, or if its header or a record violates

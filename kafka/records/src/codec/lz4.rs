@@ -5,6 +5,7 @@
 
 use std::io::Write;
 
+use lz4_flex::block::DecompressError::OutputTooSmall;
 use lz4_flex::frame::{BlockMode, BlockSize, FrameEncoder, FrameInfo};
 use twox_hash::XxHash32;
 
@@ -24,6 +25,8 @@ const FLAG_DICTIONARY: u8 = 0x01;
 
 /// Maximum compression ratio: each further byte of a match length adds 255 bytes.
 const MAX_RATIO: usize = 255;
+/// The space for the first attempt to decompress a block. The buffer keeps this much between batches.
+const FIRST_ATTEMPT_BYTES: usize = OutputBuffer::MAX_RETAINED_BYTES / 8;
 
 pub(super) struct Lz4<'i> {
     input: &'i [u8],
@@ -107,9 +110,7 @@ impl<'i> Lz4<'i> {
                 return Err(corrupt("wrong block checksum"));
             }
             let written = if head & BLOCK_STORED == 0 {
-                let size_max = self.block_bytes_max.min(length.saturating_mul(MAX_RATIO));
-                let spare = &mut buffer.spare(size_max)[..size_max];
-                lz4_flex::block::decompress_into(block, spare).map_err(|_| corrupt("invalid block"))?
+                decompress_block(block, self.block_bytes_max.min(length.saturating_mul(MAX_RATIO)), buffer)?
             } else {
                 buffer.spare(length)[..length].copy_from_slice(block);
                 length
@@ -120,6 +121,20 @@ impl<'i> Lz4<'i> {
             }
         }
         Ok(false)
+    }
+}
+
+/// Writes a block of at most `size_max` bytes to the spare space, and returns its size.
+///
+/// A block does not declare its size, and allocating the maximum of 4 MiB takes a hundred times as long as decompressing a small
+/// block. So the space grows only if the block needs it.
+fn decompress_block(block: &[u8], size_max: usize, buffer: &mut OutputBuffer) -> Result<usize, DecompressError> {
+    let mut size = size_max.min(FIRST_ATTEMPT_BYTES);
+    loop {
+        match lz4_flex::block::decompress_into(block, &mut buffer.spare(size)[..size]) {
+            Err(OutputTooSmall { .. }) if size < size_max => size = size_max.min(size * 4),
+            result => return result.map_err(|_| corrupt("invalid block")),
+        }
     }
 }
 

@@ -7,6 +7,8 @@ pub(crate) struct OutputBuffer {
     buffer: Vec<u8>,
     start: usize,
     end: usize,
+    /// See [`Self::reserved`].
+    reserved: usize,
 }
 
 impl OutputBuffer {
@@ -14,7 +16,7 @@ impl OutputBuffer {
     pub(crate) const MAX_RETAINED_BYTES: usize = 2 * 1024 * 1024;
 
     pub(crate) fn new() -> Self {
-        Self { buffer: Vec::new(), start: 0, end: 0 }
+        Self { buffer: Vec::new(), start: 0, end: 0, reserved: 0 }
     }
 
     /// The available bytes.
@@ -27,6 +29,11 @@ impl OutputBuffer {
     #[inline]
     pub(crate) fn available(&self) -> usize {
         self.end - self.start
+    }
+
+    /// The space that a codec has requested since it last added bytes. After an error, it may have written that much in vain.
+    pub(crate) fn reserved(&self) -> usize {
+        self.reserved
     }
 
     /// Removes bytes from the front.
@@ -43,6 +50,7 @@ impl OutputBuffer {
 
     /// Spare space of at least `count` bytes after the available ones.
     pub(crate) fn spare(&mut self, count: usize) -> &mut [u8] {
+        self.reserved = count;
         if self.buffer.len() - self.end < count && self.start > 0 {
             self.buffer.copy_within(self.start..self.end, 0);
             self.end -= self.start;
@@ -58,12 +66,14 @@ impl OutputBuffer {
     /// Adds `count` bytes, which a codec has written to the spare space.
     pub(crate) fn advance(&mut self, count: usize) {
         self.end += count;
+        self.reserved = 0;
         assert!(self.end <= self.buffer.len(), "cannot add more than the spare space");
     }
 
     pub(crate) fn clear(&mut self) {
         self.start = 0;
         self.end = 0;
+        self.reserved = 0;
     }
 
     /// Frees the memory of an unusually large batch.

@@ -41,7 +41,7 @@ pub(super) fn is_message_set(bytes: &[u8]) -> bool {
 
 /// Converts all messages into one batch with their codec. Messages of format 0 get `now_ms` as their timestamp.
 ///
-/// Adds the size of the messages without compression to `scanned_bytes`, as far as it has read them, even after an error.
+/// Adds the size of the messages without compression to `scanned_bytes`, as far as it has decompressed them, even after an error.
 pub(super) fn convert(
     mut set: &[u8],
     rules: &ProduceRules,
@@ -91,8 +91,7 @@ fn append_wrapped(
         };
         let mut stream = Stream::new(decompressor.map_err(|error| produce_error(error, max))?, buffer);
         let result = append_all(&mut stream, magic, batch);
-        // A codec that fails can leave more than the limit in the buffer.
-        *decompressed_bytes += (stream.read as usize).min(limit);
+        *decompressed_bytes += stream.decompressed_bytes().min(limit);
         // A codec error looks like a truncated message, so it has precedence.
         stream.error.map_or(result, |error| Err(produce_error(error, max)))
     })

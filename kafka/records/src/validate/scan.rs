@@ -35,7 +35,7 @@ pub(super) fn scan_uncompressed(
 }
 
 /// Scans compressed records while decompressing at most `limit` bytes. Returns their uncompressed size, and adds what it
-/// has read to `scanned_bytes`.
+/// has decompressed to `scanned_bytes`.
 pub(super) fn scan_compressed(
     codec: Compression,
     payload: &[u8],
@@ -48,7 +48,7 @@ pub(super) fn scan_compressed(
         let decompressor = state.start(codec, payload, limit).map_err(|error| produce_error(error, limit))?;
         let mut stream = Stream::new(decompressor, buffer);
         let result = scan_stream(&mut stream, count, validator);
-        *scanned_bytes += stream.read;
+        *scanned_bytes += stream.decompressed_bytes().min(limit) as u64;
         // A codec error looks like truncated input to the scan, so it has precedence.
         match stream.error {
             Some(error) => Err(produce_error(error, limit)),
@@ -108,13 +108,20 @@ pub(super) struct Stream<'s, 'i> {
     decompressor: Decompressor<'s, 'i>,
     pub(super) buffer: &'s mut OutputBuffer,
     /// Bytes consumed so far.
-    pub(super) read: u64,
+    read: u64,
     pub(super) error: Option<DecompressError>,
 }
 
 impl<'s, 'i> Stream<'s, 'i> {
     pub(super) fn new(decompressor: Decompressor<'s, 'i>, buffer: &'s mut OutputBuffer) -> Self {
         Self { decompressor, buffer, read: 0, error: None }
+    }
+
+    /// The output of the codec so far, including what was not consumed, and a block that has failed. Otherwise an invalid batch
+    /// would cost its sender nothing, although one block can have megabytes. It can exceed the limit by one block.
+    pub(super) fn decompressed_bytes(&self) -> usize {
+        let failed = if self.error.is_some() { self.buffer.reserved() } else { 0 };
+        self.read as usize + self.buffer.available() + failed
     }
 
     /// Decompresses until the buffer has `wanted` bytes; fewer only at the end, or after an error.

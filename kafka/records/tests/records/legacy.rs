@@ -3,8 +3,8 @@
 
 use odradek_model::{StoredCompression, Timestamp, TopicSettings};
 use odradek_records::{
-    Batch, BatchBuilder, BatchOptions, Compression, LegacyMessage, ProduceError, ProduceRules, compress,
-    validate_produced,
+    Batch, BatchBuilder, BatchOptions, Compression, HEADER_BYTES, LegacyMessage, ProduceError, ProduceRules, compress,
+    decompress, validate_produced,
 };
 use proptest::prelude::*;
 
@@ -202,5 +202,58 @@ fn all_wrappers_share_the_limit_of_decompression_and_count_as_scanned() {
         let error = validate_produced(&one.repeat(3).into(), &limited, NOW, &mut scanned).expect_err("too large");
         assert_eq!(error, ProduceError::DecompressedTooLarge { max: 1_000_000 });
         assert!((900_000..=1_000_000).contains(&scanned), "{codec:?}: {scanned}");
+    }
+}
+
+/// An LZ4 frame that allows blocks of 4 MiB, with one block.
+fn lz4_frame(block: &[u8]) -> Vec<u8> {
+    [&[0x04, 0x22, 0x4d, 0x18, 0x60, 0x70, 0x73][..], &(block.len() as u32).to_le_bytes(), block, &[0; 4]].concat()
+}
+
+/// The error for a wrapper with this value, and the scanned bytes. A record batch with this payload must count as many.
+fn reject(codec: Compression, payload: &[u8]) -> (ProduceError, u64) {
+    let (mut scanned, mut scanned_in_batch) = (0, 0);
+    let result = validate_produced(&wrapper(None, codec, payload).into(), &rules(), NOW, &mut scanned);
+
+    let mut batch = convert(&LegacyMessage::encode_set(&[message(None)], codec), &rules()).expect("a valid set");
+    batch.truncate(HEADER_BYTES);
+    batch.extend_from_slice(payload);
+    let size = (batch.len() - CHECKSUM_AT) as u32;
+    batch[SIZE_AT..CHECKSUM_AT].copy_from_slice(&size.to_be_bytes());
+    let (head, covered) = batch.split_at_mut(MAGIC_AT + 1 + size_of::<u32>());
+    let checksum = crc_fast::checksum(crc_fast::CrcAlgorithm::Crc32Iscsi, covered) as u32;
+    head[MAGIC_AT + 1..].copy_from_slice(&checksum.to_be_bytes());
+    assert!(validate_produced(&batch.into(), &rules(), NOW, &mut scanned_in_batch).is_err());
+    assert_eq!(scanned_in_batch, scanned, "{codec:?}");
+    (result.expect_err("an invalid set"), scanned)
+}
+
+#[test]
+fn a_large_block_counts_as_scanned_even_if_it_is_invalid() {
+    let zeros = vec![0; 4_000_000];
+    let lz4 = lz4_flex::block::compress(&zeros);
+    let snappy = snap::raw::Encoder::new().compress_vec(&zeros).expect("a block");
+    for (codec, whole, cut) in [
+        (Compression::Lz4, lz4_frame(&lz4), lz4_frame(&lz4[..lz4.len() - 1])),
+        (Compression::Snappy, snappy.clone(), snappy[..snappy.len() - 1].to_vec()),
+    ] {
+        assert_eq!(reject(codec, &whole), (ProduceError::Corrupt("invalid length"), 4_000_000));
+        let (error, scanned) = reject(codec, &cut);
+        assert!(matches!(error, ProduceError::Decompress(_)), "{error}");
+        assert!((4_000_000..=4 << 20).contains(&scanned), "{codec:?}: {scanned}");
+    }
+}
+
+#[test]
+fn an_lz4_block_gets_only_the_space_that_it_needs() {
+    // A block of this size could decompress to 4 MiB. If it fails, the scanned bytes are the space that it got.
+    let noise: Vec<u8> = (0..5_000_u32).flat_map(|number| number.wrapping_mul(0x9e37_79b9).to_le_bytes()).collect();
+    let block = lz4_flex::block::compress(&noise);
+    assert!(block.len() > 16 << 10);
+    assert_eq!(reject(Compression::Lz4, &lz4_frame(&block[..block.len() - 1])).1, 256 << 10);
+    for repeats in [1, 13, 14, 52, 53, 209] {
+        let data = noise.repeat(repeats);
+        let frame = lz4_frame(&lz4_flex::block::compress(&data));
+        assert!(decompress(Compression::Lz4, &frame, usize::MAX) == Ok(data), "{repeats} repeats");
     }
 }
