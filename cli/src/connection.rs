@@ -159,9 +159,14 @@ impl ClusterOptions {
         self.command_config.as_deref().filter(|path| !path.is_empty()).map(Path::new).or(self.profile.as_deref())
     }
 
+    /// Whether an option or a variable chooses the cluster. The selected profile does not count.
+    pub(crate) fn names_cluster(&self) -> bool {
+        !self.bootstrap_server.is_empty() || self.given_path().is_some()
+    }
+
     /// The file of the selected profile, unless an option or a variable chooses the cluster.
     fn selected_profile(&self) -> Result<Option<&Path>> {
-        if !self.bootstrap_server.is_empty() || self.given_path().is_some() {
+        if self.names_cluster() {
             return Ok(None);
         }
         let selected = self.selected.get_or_init(|| {

@@ -79,6 +79,13 @@ pub(crate) struct Arguments {
     output: Output,
 }
 
+impl Arguments {
+    /// Beside the name of a Cluster, the selected profile and the default address may belong to another cluster.
+    fn asks_brokers(&self) -> bool {
+        self.name.is_none() || self.cluster.names_cluster()
+    }
+}
+
 /// What the command prints.
 #[derive(Debug, Serialize)]
 struct Report {
@@ -108,7 +115,8 @@ pub(crate) async fn run(arguments: Arguments) -> Result<ExitCode> {
     let collector = Collector::default();
     let variables =
         std::env::vars_os().filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)));
-    for (name, value) in arguments.cluster.file_settings().into_iter().chain(variables) {
+    let settings = if arguments.asks_brokers() { arguments.cluster.file_settings() } else { Vec::new() };
+    for (name, value) in settings.into_iter().chain(variables) {
         collector.secrets.borrow_mut().learn(&name, &value);
     }
     let limit = Duration::from_millis(arguments.timeout.unsigned_abs());
@@ -132,11 +140,10 @@ pub(crate) async fn run(arguments: Arguments) -> Result<ExitCode> {
 
 async fn collect(arguments: &Arguments, collector: &Collector) {
     let brokers = async {
-        // The default address would be another cluster, such as the one of `odradek dev` on the same laptop.
-        if arguments.name.is_some() && arguments.cluster.arguments().is_empty() {
-            collector.note_missing("kafka", "no --profile, --command-config or --bootstrap-server was given");
-        } else {
+        if arguments.asks_brokers() {
             kafka::collect(collector, &arguments.cluster).await;
+        } else {
+            collector.note_missing("kafka", "no --profile, --command-config or --bootstrap-server was given");
         }
     };
     let platform = async {

@@ -72,7 +72,7 @@ fn entry(options: &Value) -> Result<Entry, String> {
         let reason = text.trim_start_matches("error: ").split("\n\n").next().unwrap_or_default();
         reason.split_whitespace().collect::<Vec<_>>().join(" ")
     })?;
-    if entry.cluster.connection.arguments().is_empty() {
+    if !entry.cluster.connection.names_cluster() {
         return Err("name its brokers with bootstrap-server, command-config or profile".to_owned());
     }
     Ok(entry)

@@ -79,6 +79,25 @@ fn the_selected_profile_applies_only_if_nothing_else_chooses_a_cluster() {
 }
 
 #[test]
+fn the_selected_profile_does_not_stand_in_for_a_cluster_with_another_name() {
+    let (home, dev) = (Home::new(), Dev::start(&[]));
+    home.ok(&format!("profile create prod -b {}", dev.bootstrap()));
+    home.ok("profile use prod");
+    let bundle = |options: &str| {
+        let output = home.run(&format!("support-bundle staging --kubeconfig=missing --output=json {options}"));
+        String::from_utf8(output.stdout).unwrap()
+    };
+    let unnamed = bundle("--file=a.tar.gz");
+    assert!(unnamed.contains("no --profile") && !unnamed.contains("kafka/topics.json"), "{unnamed}");
+    assert_has(&bundle("--file=b.tar.gz --profile=prod"), "kafka/topics.json");
+
+    fs::write(home.0.path().join("clusters.yaml"), "staging: {allow-changes: true}").unwrap();
+    // If the file were accepted, the address that is in use would end the console.
+    let console = home.run(&format!("console --clusters=clusters.yaml --listen={}", dev.bootstrap()));
+    assert_has(&error_line(&console), "name its brokers");
+}
+
+#[test]
 fn a_profile_is_checked_before_it_is_saved_and_works_in_every_directory() {
     let home = Home::new();
     for (options, reason) in [
