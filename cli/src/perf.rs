@@ -90,7 +90,7 @@ pub(crate) struct Arguments {
     /// Use this existing topic, and leave the written records in it.
     #[arg(short, long, value_parser = TopicName::new, conflicts_with_all = ["partitions", "replicas", "set"])]
     topic: Option<TopicName>,
-    /// Do not ask before writing to a --topic that contains records.
+    /// Do not ask before writing to the --topic.
     #[arg(short, long, requires = "topic")]
     yes: bool,
     /// Partitions of the temporary topic.
@@ -158,11 +158,10 @@ async fn measure(arguments: &Arguments) -> Result<Report> {
     let mut client = Client::connect(config).await?;
     if let Some(name) = &arguments.topic {
         let described = topic::describe(&mut client, name).await;
-        let described = suggest_name(&mut client, described.map_err(Into::into)).await?;
-        let is_empty =
-            described.partitions.iter().all(|one| one.end_offset.is_some() && one.start_offset == one.end_offset);
-        if arguments.writes() && !is_empty {
-            let question = format!("Topic {name} contains records. Add random ones, which its consumers will receive?");
+        suggest_name(&mut client, described.map_err(Into::into)).await?;
+        // An empty topic can have consumers too.
+        if arguments.writes() {
+            let question = format!("Add random records to topic {name}, which its consumers will receive?");
             output::confirm(&question, arguments.yes)?;
         }
         return Session::run(arguments, &mut client, name, &mut StopSignals::listen()?).await;

@@ -73,12 +73,17 @@ impl<'a> Session<'a> {
                     Ok(())
                 }
             };
-            let (written, read) = (tallies.written.lock(), tallies.read.lock());
-            report.add(test, Measurement::of(&written, session.start), Measurement::of(&read, session.start));
+            let (mut written, mut read) = (tallies.written.lock(), tallies.read.lock());
             let other_error = outcome.err().map(|error| next_steps::message(&error));
             let error = written.error.clone().or(read.error.clone()).or(other_error);
             report.errors.extend(error.map(|error| format!("the {} test has failed: {error}", test.name())));
-            if report.interrupted || !report.errors.is_empty() {
+            let is_cut_off = report.interrupted || !report.errors.is_empty();
+            if is_cut_off {
+                written.cut_off();
+                read.cut_off();
+            }
+            report.add(test, Measurement::of(&written, session.start), Measurement::of(&read, session.start));
+            if is_cut_off {
                 break;
             }
         }
@@ -129,8 +134,11 @@ impl<'a> Session<'a> {
         let readers = self.readers(&starts).await?;
         self.start = Instant::now();
         let tasks = readers.start(&Goal::Until(ends), &tallies.read);
-        let is_complete = timeout(self.arguments.duration, tasks.join_all()).await.is_ok();
-        ensure!(is_complete || tallies.read.lock().records > 0, "no record has arrived within --duration");
+        if timeout(self.arguments.duration, tasks.join_all()).await.is_err() {
+            let mut read = tallies.read.lock();
+            ensure!(read.records > 0, "no record has arrived within --duration");
+            read.cut_off();
+        }
         Ok(())
     }
 

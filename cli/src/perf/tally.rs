@@ -16,7 +16,7 @@ pub(super) struct Tally {
     /// The size of their keys and values, before compression.
     pub(super) bytes: u64,
     pub(super) latencies: Histogram,
-    /// When the last record was counted.
+    /// When the last record was counted, or when the test was cut off after it.
     pub(super) last: Option<Instant>,
     /// The first error, which ends the test.
     pub(super) error: Option<String>,
@@ -31,11 +31,16 @@ impl Tally {
         }
     }
 
+    /// Counts the time since the last record too. Otherwise a stall at the end would not lower the throughput.
+    pub(super) fn cut_off(&mut self) {
+        self.last = self.last.map(|_| Instant::now());
+    }
+
     pub(super) fn fail(&mut self, error: impl Into<anyhow::Error>) {
         self.error.get_or_insert_with(|| next_steps::message(&error.into()));
     }
 
-    /// The time from `start` to the last record.
+    /// The time from `start` to the end of the test.
     pub(super) fn elapsed(&self, start: Instant) -> Duration {
         self.last.map_or(Duration::ZERO, |last| last - start)
     }

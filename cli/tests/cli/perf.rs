@@ -63,7 +63,9 @@ fn all_tests_count_each_record_and_leave_no_topic() {
 #[test]
 fn a_named_topic_is_written_only_with_consent_and_never_deleted() {
     let dev = Dev::start(&[]);
-    dev.ok_with(&["produce", "orders", "--create"], b"one\ntwo\n");
+    dev.ok(&["topic", "create", "orders"]);
+    assert_has(&dev.refusal(&["perf", "--topic=orders"]), "Confirm with --yes");
+    dev.ok_with(&["produce", "orders"], b"one\ntwo\n");
     assert_has(&dev.refusal(&["perf", "--topic=orders"]), "Confirm with --yes");
     assert_has(&dev.error(&["perf", "--topic=order"]), "did you mean orders?");
     let read = perf(&dev, "consume --topic=orders --duration=5m", 0);
@@ -107,6 +109,17 @@ fn records_that_could_not_be_sent_during_a_stall_count_as_late() {
     let report: Value = serde_json::from_slice(&child.wait_with_output().unwrap().stdout).unwrap();
     // A hundred records were at least a second late, which is more than 1% of any run below 100 s.
     assert!(report["acknowledgement"]["latencyMs"]["p99"].as_f64() >= Some(1000.0), "{report}");
+}
+
+#[test]
+fn a_stall_at_the_end_lowers_the_throughput_of_reads() {
+    let dev = Dev::start(&[]);
+    dev.ok(&["topic", "create", "orders"]);
+    perf(&dev, "produce --topic=orders --yes --duration=5m --record-size=100KiB --max-bytes=16MiB", 0);
+    // The quota allows a burst of about 5 MiB, and then pauses the consumer.
+    dev.ok(&["quota", "alter", "--client-id=odradek-perf", "--set=consumer_byte_rate=500KiB"]);
+    let report = perf(&dev, "consume --topic=orders --duration=3s", 0);
+    assert!(report["consume"]["seconds"].as_f64() >= Some(3.0), "{report}");
 }
 
 #[test]
