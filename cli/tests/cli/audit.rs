@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 //! `odradek audit` and the console's page "Audit", and whom the console, the registry and the proxy name in the audit log.
 use std::io::{BufRead as _, BufReader};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::sync::Arc;
 
@@ -161,8 +161,12 @@ impl Company {
     }
 
     fn start_console(&self, more: &[&str]) -> Console {
+        self.start_console_with(&self.tokens, more)
+    }
+
+    fn start_console_with(&self, config: &Path, more: &[&str]) -> Console {
         let arguments = ["--oidc-issuer", &self.provider.issuer, "--oidc-client-id", "app", "--allow-changes"];
-        Console::start(&self.tokens, &[&arguments, more].concat(), Stdio::inherit())
+        Console::start(config, &[&arguments, more].concat(), Stdio::inherit())
     }
 }
 
@@ -207,8 +211,16 @@ fn changes_through_the_services_are_logged_with_the_person_and_the_address() {
     let level = r#"{"subject":"a-value","level":"FULL"}"#;
     assert_eq!(console.send("POST /api/v1/changes/set-compatibility", &headers, level).status, 204);
     let shared = company.start_console(&["--registry", &follower.api.url().replace("://", "://shared:secret@")]);
-    let refused = shared.send("POST /api/v1/changes/set-compatibility", &headers, level);
-    assert!(refused.status == 403 && refused.body.contains("an account of its own"), "{refused:?}");
+    let identity = rcgen::generate_simple_self_signed(["console".to_owned()]).unwrap();
+    let [keystore, config] = ["console.pem", "console.properties"].map(|name| company.provider.folder().join(name));
+    std::fs::write(&keystore, identity.signing_key.serialize_pem() + &identity.cert.pem()).unwrap();
+    let certificate =
+        format!("schema.registry.ssl.keystore.type=PEM\nschema.registry.ssl.keystore.location={}", keystore.display());
+    std::fs::write(&config, format!("{settings}{certificate}\nschema.registry.url=https://localhost:1")).unwrap();
+    for console in [shared, company.start_console_with(&config, &[])] {
+        let refused = console.send("POST /api/v1/changes/set-compatibility", &headers, level);
+        assert!(refused.status == 403 && refused.body.contains("an account of its own"), "{refused:?}");
+    }
     let log = || std::fs::read_to_string(leader.process.log()).unwrap();
     let events = || parse_lines(&log());
     wait_until("the last result", || events().len() == 8);

@@ -55,6 +55,8 @@ pub struct Registry {
     requires_login: Arc<AtomicBool>,
     http: HttpClient,
     login: Login,
+    /// Whether the connections have a client certificate, which a registry may take for the account.
+    has_certificate: bool,
     /// Set by [`Self::get_with_new_fields`].
     accepts_new_fields: bool,
     /// Set by [`Self::for_caller`].
@@ -90,6 +92,8 @@ impl Registry {
             }
             parsed.push(format!("{scheme}://{host}{}", url.path().trim_end_matches('/')));
         }
+        let has_certificate =
+            tls.as_ref().is_some_and(Tls::has_identity) && parsed.iter().any(|url| url.starts_with("https:"));
         let http = HttpClient::external(tls.map(|tls| tls.client_config()), WRITE_TIMEOUT);
         Ok(Self {
             urls: parsed.into(),
@@ -97,6 +101,7 @@ impl Registry {
             requires_login: Arc::default(),
             http,
             login,
+            has_certificate,
             accepts_new_fields: false,
             caller: None,
             via: None,
@@ -119,9 +124,9 @@ impl Registry {
         matches!(self.login, Login::Cluster(_))
     }
 
-    /// Whether all callers of a service share an account that only the registry has.
+    /// Whether all callers of a service share an account that only the registry has, or a client certificate.
     pub fn has_separate_account(&self) -> bool {
-        matches!(self.login, Login::Separate(_))
+        self.has_certificate || matches!(self.login, Login::Separate(_))
     }
 
     /// The client for a caller of a service. Cached schemas are not shared between callers, nor between tokens of one user
