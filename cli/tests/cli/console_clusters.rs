@@ -40,7 +40,7 @@ fn kind(url: &str) -> String {
         Some((before, topic)) => format!("{before}/topics/*/{}", topic.split_once('/').unwrap_or_default().1),
         None => path.to_owned(),
     };
-    // The page of a queue has other links than those of other groups.
+    // The pages of queues and of consumer groups have different links.
     let parameters =
         query.split('&').map(|pair| if pair == "name=mailers" { pair } else { pair.split('=').next().unwrap() });
     format!("{path}?{}", parameters.collect::<Vec<_>>().join("&"))

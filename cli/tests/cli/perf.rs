@@ -26,7 +26,7 @@ fn topics(dev: &Dev) -> Vec<Value> {
     all.as_array().unwrap().iter().map(|topic| topic["name"].clone()).filter(|name| name != "_schemas").collect()
 }
 
-/// Starts a latency test in a temporary topic, and waits until the topic has more records than those of the warm-up.
+/// Starts a latency test in a temporary topic, and waits until the topic contains more records than the warm-up writes.
 fn start_latency_test(dev: &Dev, arguments: &[&str]) -> Child {
     let command = ["perf", "latency", "--partitions=1", "--clients=1", "--output=json"];
     let mut child = dev.command(&[&command, arguments].concat()).spawn().unwrap();

@@ -108,7 +108,7 @@ pub async fn move_leader(
     dry_run: bool,
 ) -> Result<LeaderChange, Error> {
     // A new order would replace a running move, and keep all of its old and new replicas. The replicas are read afterwards,
-    // so that they are not those of a move that has just ended.
+    // so that they do not belong to a move that has just ended.
     let moves = client.reassignments().await?;
     let mut moving = moves.iter().filter(|topic| topic.name == name.topic.as_str()).flat_map(|topic| &topic.partitions);
     if moving.any(|partition| partition.partition_index == name.partition) {

@@ -71,7 +71,7 @@ pub async fn list(client: &mut Client) -> Result<QueueList, Error> {
 /// Keeps the share groups, except those that only store the position of a redrive.
 pub fn retain_queues(groups: &mut Vec<Group>) {
     let names: BTreeSet<_> = groups.iter().map(|group| group.name.clone()).collect();
-    // A worker can create a queue whose name only resembles that of a position.
+    // A worker can create a queue whose name only resembles a position's name.
     let is_position = |name: &str| name.strip_suffix(REDRIVE_SUFFIX).is_some_and(|queue| names.contains(queue));
     groups.retain(|group| group.is_queue() && !is_position(&group.name));
 }

@@ -431,7 +431,7 @@ fn open_registry(console: &Console, caller: &Caller, object: &Object) -> Result<
         return Err(Problem::bad_request("the name of the subject must not be empty"));
     }
     let (registry, memory) = schemas::open(console, caller)?;
-    // Otherwise each visitor who can log in would have the permissions of that account.
+    // Otherwise each logged-in visitor would have that account's permissions.
     if caller.account().is_some() && registry.has_separate_account() {
         return Err(Problem::forbidden(
             "this console reaches the schema registry with an account of its own, so it cannot make this change with \

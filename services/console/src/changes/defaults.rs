@@ -30,7 +30,7 @@ const BROKER_SETTINGS: [(&str, &str); 9] = [
 const RETENTION_IN_OTHER_UNITS: [(&str, i64); 2] =
     [("log.retention.minutes", 60_000), ("log.retention.hours", 3_600_000)];
 
-/// Gives the fields their defaults. `settings` are those of the object, if it exists: they contain the default wherever the
+/// Gives the fields their defaults. `settings` belong to the object, if it exists: they contain the default wherever the
 /// object has no value of its own. The other defaults need DescribeConfigs on the cluster, and otherwise stay unknown.
 pub(super) async fn load(client: &mut Client, input: &mut Input, settings: &[Setting]) {
     let of_broker = timeout(READ_TIMEOUT, read_broker(client)).await.ok().and_then(Result::ok).unwrap_or_default();
