@@ -151,5 +151,5 @@ fn the_settings_that_need_no_restart_are_fixed_for_a_version() {
     let own = odradek_model::BROKER_SETTINGS.iter().map(|setting| setting.name);
     let names = own.chain(of_topics.map(|synonym| synonym.name)).filter(|name| operator_setting(name).is_some());
     let count = names.collect::<BTreeSet<_>>().len();
-    assert_eq!(count, 70, "after a release, a change has to depend on the version of the brokers");
+    assert_eq!(count, 71, "after a release, a change has to depend on the version of the brokers");
 }
