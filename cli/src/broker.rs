@@ -127,15 +127,14 @@ pub(crate) async fn run(arguments: Arguments) -> anyhow::Result<ExitCode> {
 
 async fn unregister(client: &mut Client, output: Output, id: i32, yes: bool) -> anyhow::Result<()> {
     let mut question = format!("Unregister broker {id}?");
-    if !yes && let Some(BrokerDetails { broker, .. }) = Survey::new(client).broker(id).await? {
+    if let Some(BrokerDetails { broker, .. }) = Survey::new(client).broker(id).await? {
+        // The controller would accept the request. The broker would lose its leaders, and then register again.
+        anyhow::ensure!(broker.state != BrokerState::Up, "broker {id} is running; stop it before you unregister it");
         if broker.replicas > 0 {
             question = format!(
                 "The broker still holds {}, which the cluster then treats as lost. {question}",
                 count(broker.replicas, "replica")
             );
-        }
-        if broker.state == BrokerState::Up {
-            question = format!("The broker is running; stop it first. {question}");
         }
     }
     output::confirm(&question, yes)?;

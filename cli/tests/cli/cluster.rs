@@ -53,7 +53,7 @@ fn a_cluster_is_described_and_loses_an_unregistered_broker() {
     assert_has(&dev.error(&["cluster", "upgrade", "--level=99", "--yes"]), "99");
     assert_has(&dev.refusal(&["cluster", "upgrade", "--level=1", "--feature=other"]), "odradek.level");
 
-    assert_has(&dev.refusal(&["broker", "unregister", "2"]), "The broker is running");
+    assert_has(&dev.error(&["broker", "unregister", "2", "--yes"]), "broker 2 is running; stop it");
     dev.brokers(&["stop", "2"]);
     dev.ok(&["broker", "alter", "2", "--set=cordoned.log.dirs=*"]);
     assert_eq!(dev.ok(&["broker", "unregister", "2", "--yes"]), "unregistered broker 2\n");

@@ -37,10 +37,15 @@ const CLIENT_COMMANDS: &[&str] = &[
     "profile",
 ];
 
-/// Errors of correct examples: a question needs a terminal, several examples make the same change, and no client can
-/// leave a transaction without a transactional id.
-const EXPECTED_ERRORS: [&str; 4] =
-    ["Confirm with --yes", "exists already", "is being moved", "no open transaction begins at offset 1200"];
+/// Errors of correct examples: a question needs a terminal, several examples make the same change, no client can
+/// leave a transaction without a transactional id, and the later examples need the broker that one would unregister.
+const EXPECTED_ERRORS: [&str; 5] = [
+    "Confirm with --yes",
+    "exists already",
+    "is being moved",
+    "no open transaction begins at offset 1200",
+    "broker 2 is running; stop it",
+];
 
 /// The files that the examples name. A console starts without reaching its cluster, so its account need not exist.
 const FILES: &str = r#"echo {} > order.json
