@@ -5,7 +5,7 @@ use clap::{ArgGroup, Args};
 use odradek_registry_client::{Registry, Setting};
 use serde_json::json;
 
-use crate::output::{self, Output, or_dash};
+use crate::output::{self, Output, UsageError, or_dash};
 
 pub(super) const COMPATIBILITY_EXAMPLES: &str = "\
 Examples:
@@ -47,6 +47,10 @@ pub(super) async fn run(
     output: Output,
 ) -> anyhow::Result<()> {
     let subject = arguments.subject.as_deref().filter(|_| !arguments.global);
+    // Registries read this as the default context without a subject, and its settings are the global ones.
+    if subject == Some(":.:") {
+        return Err(UsageError(":.: is no subject; for the default of the whole registry, use --global".into()).into());
+    }
     if let Some(subject) = subject.filter(|_| arguments.unset) {
         registry.remove_setting(setting, subject).await?;
     }

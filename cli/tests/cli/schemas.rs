@@ -536,6 +536,7 @@ fn a_subject_inherits_its_level_and_its_mode_unless_it_has_its_own() {
     dev.ok(&["schema", "compatibility", "--global", "--set=FORWARD"]);
     dev.ok(&["schema", "compatibility", "a", "--set=NONE"]);
     assert_eq!(dev.json(&["schema", "compatibility", "a"]), json!({"subject": "a", "compatibility": "NONE"}));
+    assert_has(&dev.refusal(&["schema", "compatibility", ":.:", "--set=NONE"]), "use --global");
     for _ in 0..2 {
         assert_eq!(dev.json(&["schema", "compatibility", "a", "--unset"])["compatibility"], "FORWARD");
     }
