@@ -180,7 +180,7 @@ fn run(arguments: Arguments) -> anyhow::Result<ExitCode> {
         Command::User(arguments) => runtime()?.block_on(user::run(arguments)),
         Command::Acl(arguments) => runtime()?.block_on(acl::run(arguments)),
         Command::Quota(arguments) => runtime()?.block_on(quota::run(arguments)),
-        Command::Profile(arguments) => profile::run(arguments),
+        Command::Profile(arguments) => runtime()?.block_on(profile::run(arguments)),
         Command::Login(command) => runtime()?.block_on(login::run(command)),
         Command::Audit(arguments) => runtime()?.block_on(audit::run(arguments)),
         Command::Volume(arguments) => volume::run(arguments),

@@ -9,7 +9,7 @@ use clap::{Args, Subcommand};
 use serde::Serialize;
 use serde_json::json;
 
-use crate::connection::{BOOTSTRAP_VARIABLE, CONFIG_VARIABLE, PROFILE_VARIABLE, Properties, profile};
+use crate::connection::{BOOTSTRAP_VARIABLE, CONFIG_VARIABLE, ClusterOptions, PROFILE_VARIABLE, Properties, profile};
 use crate::output::{self, Output, UsageError, or_dash};
 
 const EXAMPLES: &str = "\
@@ -52,7 +52,7 @@ enum Command {
         #[arg(long, conflicts_with = "name")]
         none: bool,
     },
-    /// Delete a profile with the secrets in it.
+    /// Delete a profile with the secrets in it, and the tokens of its login.
     #[command(after_help = "Example:\n  odradek profile delete laptop --yes")]
     Delete {
         /// Name of the profile.
@@ -77,7 +77,7 @@ struct Listed {
     error: Option<String>,
 }
 
-pub(crate) fn run(Arguments { command, output }: Arguments) -> Result<ExitCode> {
+pub(crate) async fn run(Arguments { command, output }: Arguments) -> Result<ExitCode> {
     match command {
         Command::Create(arguments) => create::run(arguments, output)?,
         Command::List => output::print_result(output, &list()?, |all| table(all))?,
@@ -90,6 +90,10 @@ pub(crate) fn run(Arguments { command, output }: Arguments) -> Result<ExitCode> 
         Command::Delete { name, yes } => {
             let path = profile::find(&name).map_err(UsageError)?;
             output::confirm(&format!("Delete profile {name}, with the passwords and keys in it?"), yes)?;
+            // Without the profile, `odradek logout` could no longer find the tokens.
+            if let Ok(login) = ClusterOptions::of_file(&path).stored_login() {
+                login.remove().await?;
+            }
             std::fs::remove_file(&path).with_context(|| format!("cannot delete {}", path.display()))?;
             let was_selected = profile::selected()?.as_ref() == Some(&name);
             if was_selected {

@@ -260,6 +260,11 @@ fn a_login_serves_all_commands_for_its_own_cluster_until_the_logout() {
 
     assert_eq!([laptop.ok(&logout), laptop.ok(&logout)], ["You are logged out.\n", "You were not logged in.\n"]);
     assert_eq!(laptop.token_file(), None);
+
+    laptop.ok(&login);
+    assert!(laptop.token_file().is_some());
+    laptop.ok("profile delete prod --yes");
+    assert_eq!(laptop.token_file(), None);
 }
 
 #[test]
