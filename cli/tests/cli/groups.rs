@@ -162,14 +162,16 @@ async fn leaving_fails_for_a_replaced_member_but_not_for_one_that_is_gone() {
 #[test]
 fn offsets_are_deleted_only_in_topics_that_the_members_do_not_read() {
     let dev = Dev::start(&[ONE_OFFSETS_PARTITION]);
-    for topic in ["old", "new"] {
+    for topic in ["older", "old", "new"] {
         dev.ok(&["produce", topic, "--create", "--value=a"]);
     }
-    dev.ok(&["group", "reset", "g", "--offsets", "old-0=1,new-0=1"]);
+    dev.ok(&["group", "reset", "g", "--offsets", "older-0=1,old-0=1,new-0=1"]);
     let delete = |topic| ["group", "delete-offsets", "g", "--topic", topic, "--yes"];
     let member = dev.command(&["consume", "new", "--group=g", "--max-messages=1"]).spawn().unwrap();
     wait_until("the member has joined", || dev.json(&["group", "describe", "g"])["state"] == "Stable");
     assert!(dev.error(&delete("new")).contains("its members still read"));
+    let partly = dev.error(&["group", "delete-offsets", "g", "--topic=new", "--topic=older", "--yes"]);
+    assert!(partly.contains("deleted only the offsets in older: group g keeps its offsets in topic new"), "{partly}");
     dev.ok(&delete("old"));
     assert!(dev.refusal(&delete("old")).contains("no offsets in topic old"));
     dev.ok(&["produce", "new", "--value=b"]);

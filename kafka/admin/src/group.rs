@@ -332,18 +332,28 @@ async fn delete_committed_offsets(client: &mut Client, group: &str, topics: &[To
     let coordinator = client.coordinator(group).await?;
     let response = client.call_broker(coordinator, REQUEST_TIMEOUT, |_| request.clone()).await?;
     check_code(Subject::Group(group.to_owned()), response.error_code, None)?;
+    // The coordinator decides about each topic separately.
+    let (mut deleted, mut failure) = (Vec::new(), None);
     for topic in &response.topics {
-        for partition in &topic.partitions {
-            if partition.error_code == ErrorCode::GroupSubscribedToTopic.code() {
-                let name = &topic.name;
-                return Err(Error::Conflict(format!(
-                    "group {group} keeps its offsets in topic {name}, which its members still read; stop them first"
-                )));
-            }
-            check_code(Subject::Topic(topic_name(&topic.name)?), partition.error_code, None)?;
+        match topic.partitions.iter().find(|partition| partition.error_code != ErrorCode::None.code()) {
+            Some(partition) => failure = failure.or(Some((&topic.name, partition.error_code))),
+            None => deleted.push(topic.name.to_string()),
         }
     }
-    Ok(())
+    let Some((name, code)) = failure else { return Ok(()) };
+    let outcome = if code == ErrorCode::GroupSubscribedToTopic.code() {
+        Err(Error::Conflict(format!(
+            "group {group} keeps its offsets in topic {name}, which its members still read; stop them first"
+        )))
+    } else {
+        check_code(Subject::Topic(topic_name(name)?), code, None)
+    };
+    match outcome {
+        Err(error) if !deleted.is_empty() => {
+            Err(Error::Conflict(format!("deleted only the offsets in {}: {error}", deleted.join(", "))))
+        }
+        outcome => outcome,
+    }
 }
 
 /// The command that deletes a group, after a confirmation.
