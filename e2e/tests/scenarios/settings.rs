@@ -75,7 +75,7 @@ impl Run<'_> {
 
     async fn overridden(&self) -> Result<()> {
         self.kafka_configs(&["--alter", "--add-config", "log.retention.ms=60000"]).await?;
-        self.reported(0, "Overridden", "--entity-name 1 --delete-config log.retention.ms", TIMEOUT).await?;
+        self.reported(0, "Overridden", "odradek broker alter 1 --unset log.retention.ms", TIMEOUT).await?;
         self.described(&["log.retention.ms=60000 "]).await?;
         self.kafka_configs(&["--alter", "--delete-config", RETENTION]).await?;
         self.described(&["log.retention.ms=7200000 "]).await

@@ -20,7 +20,7 @@ Settings without effect are accepted, so that existing configurations and tools 
 setting, or a number that brokers raise or lower, you get a notice: in the broker's log at startup, in the output of
 `odradek dev` and `odradek convert`, or in the condition `ConfigurationApplied` of a `Cluster`.
 
-Topics get their settings from `kafka-topics`, `kafka-configs`, the `Topic` resource or a program's AdminClient. A
+Topics get their settings from `odradek topic`, `kafka-topics`, `kafka-configs`, the `Topic` resource or a program's AdminClient. A
 setting that a topic does not have is taken from the brokers: first from a dynamic setting of the broker, then from one
 of all brokers, then from `config` in their configuration (`spec.config` of a `Cluster`), then the default.
 
@@ -38,7 +38,7 @@ from other keys of its configuration.
 
 ## Brokers
 
-Settings that can change without a restart are set with `kafka-configs`, for one broker or for all;
+Settings that can change without a restart are set with `odradek broker alter` or `kafka-configs`, for one broker or for all;
 `cordoned.log.dirs` only for one. The defaults for topics above can change too; `min.insync.replicas` and
 `unclean.leader.election.enable` only for all brokers. In `spec.config` of a `Cluster`, these settings and all names of the
 defaults for topics [change without a restart](../guides/clusters.md#settings) too, except for the assignment intervals

@@ -33,7 +33,7 @@ pub(super) const BUCKET_COMMANDS: [(&str, &str); 2] =
 
 /// The other commands that brokers receive as settings, and how to give them.
 const OTHER_COMMANDS: [(&str, &str); 3] = [
-    (CORDONED_LOG_DIRS, "lower spec.replicas to drain brokers, or cordon a single broker with kafka-configs"),
+    (CORDONED_LOG_DIRS, "lower spec.replicas to drain brokers, or cordon a single broker with `odradek broker alter`"),
     (PURGE_TOPIC, "run `odradek topic purge`"),
     (RESTORE_TOPIC, "run `odradek topic restore`"),
 ];

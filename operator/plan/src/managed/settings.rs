@@ -50,8 +50,8 @@ pub(crate) fn removed(changes: &BTreeMap<String, Option<String>>, current: &BTre
 pub(crate) fn not_listed<K: ManagedResource, State>(resource: &K, unlisted: &[String]) -> Outcome<State> {
     let (noun, name) = (K::OBJECT.description(), resource.fields().name);
     let message = format!(
-        "{noun} {name} exists with settings that spec.config lacks: {}; add them to spec.config, or remove them from \
-         the {noun} with kafka-configs.sh",
+        "{noun} {name} exists with settings that spec.config lacks: {}; add them to spec.config, or remove them \
+         with `odradek {noun} alter --unset`",
         unlisted.join(", ")
     );
     Outcome::Rejected { reason: "SettingsNotListed", message }

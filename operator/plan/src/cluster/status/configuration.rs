@@ -88,7 +88,8 @@ pub(super) fn condition(
     if additions.is_empty() {
         return written;
     }
-    let message = format!("{}; kafka-configs has set {additions}, which spec.config does not contain", written.message);
+    let message =
+        format!("{}; an administrator has set {additions}, which spec.config does not contain", written.message);
     new_condition(TYPE, true, written.reason, message)
 }
 
@@ -101,15 +102,15 @@ fn view(report: &ReconcileReport) -> Option<&ClusterView> {
 fn overridden(valid: &ValidatedCluster, view: &ClusterView) -> Option<String> {
     let overrides = valid.settings.overrides(view);
     let describe = |(key, DynamicSetting { name, broker }): &(&str, DynamicSetting)| {
-        let (brokers, entity) = match broker {
-            Some(id) => (format!("broker {id}"), format!("--entity-name {id}")),
-            None => ("all brokers".to_owned(), "--entity-default".to_owned()),
+        let (brokers, argument) = match broker {
+            Some(id) => (format!("broker {id}"), id.to_string()),
+            None => ("all brokers".to_owned(), "all".to_owned()),
         };
         let source = settings::annotation_of(key)
             .map_or_else(|| format!("spec.config[{key:?}]"), |annotation| format!("annotation {annotation}"));
         format!(
             "{source}: a dynamic setting of {brokers} takes precedence; remove that setting with \
-             kafka-configs --alter --entity-type brokers {entity} --delete-config {name}"
+             `odradek broker alter {argument} --unset {name}`"
         )
     };
     let mut messages: Vec<String> = overrides.iter().take(MAX_OVERRIDES).map(describe).collect();

@@ -270,14 +270,14 @@ fn an_override_is_reported_with_the_command_that_removes_it() {
     view.dynamic_settings.entry("log.retention.ms".into()).or_default().brokers.push(0);
     let status = written(&mut cluster, &mut healthy, 10);
     assert_eq!(configuration(&status).0, "True/Applied");
-    assert!(configuration(&status).1.contains("kafka-configs has set log.retention.ms"), "{status:?}");
+    assert!(configuration(&status).1.contains("an administrator has set log.retention.ms"), "{status:?}");
 
     cluster.spec.config.insert("log.retention.hours".into(), json!(5));
     let status = written(&mut cluster, &mut healthy, 20);
     let (applied, message) = configuration(&status);
     assert_eq!([applied, condition(&status, "Ready")], ["False/Overridden", "True/Reconciled"]);
     assert!(message.starts_with("spec.config[\"log.retention.hours\"]"), "{message}");
-    assert!(message.ends_with("--entity-name 0 --delete-config log.retention.ms"), "{message}");
+    assert!(message.ends_with("`odradek broker alter 0 --unset log.retention.ms`"), "{message}");
 }
 
 #[test]
