@@ -40,7 +40,7 @@ pub(crate) struct EncodedRequests {
     pub(crate) count: usize,
 }
 
-/// The most expensive contents of an API. At most eight requests, one for each connection: a content that fills a frame is
+/// The most expensive contents of an API. Each request gets a connection of its own, and a content that fills a frame is
 /// sent in two sizes.
 fn contents(key: ApiKey) -> Vec<Content> {
     match key {
@@ -186,7 +186,7 @@ mod tests {
     fn brokers_decode_all_contents() {
         for &key in ApiKey::ALL {
             let contents = contents(key);
-            assert!((1..=8).contains(&request_names(key).len()), "{}", key.name());
+            assert!(!contents.is_empty(), "{}", key.name());
             for content in contents {
                 for size in [SMALL_FRAMES, MEDIUM_FRAME] {
                     let what = format!("{}, {}, {size} bytes", key.name(), content.name);

@@ -94,7 +94,7 @@ fn without_timeouts(stream: &TcpStream) -> io::Result<()> {
 
 /// Sends each of the requests on a connection of its own, as fast as the broker reads them, and reads the responses.
 pub(super) fn send_requests(sources: Vec<Ipv4Addr>, login: impl Into<Login>, requests: Vec<EncodedRequests>) -> Start {
-    connect_repeatedly(sources, login, CONNECTIONS, move |number, mut stream| {
+    connect_repeatedly(sources, login, CONNECTIONS.max(requests.len()), move |number, mut stream| {
         without_timeouts(&stream)?;
         let responses = stream.try_clone()?;
         let reader = std::thread::spawn(move || read_responses(responses));

@@ -33,6 +33,19 @@ fn compressed_message_set() -> Bytes {
     LegacyMessage::encode_set(&[LegacyMessage::new(Some(1), None, Some(&value))], Compression::Gzip).into()
 }
 
+/// A message set with three wrappers. Each is an LZ4 frame that allows blocks of 4 MiB, and has one block that is just large
+/// enough to decompress to that size, but contains only 16 KiB of literals. A decoder that reserves for the worst case pays 4 MiB.
+fn wrappers_with_small_blocks() -> Bytes {
+    const FRAME_HEADER: [u8; 7] = [0x04, 0x22, 0x4d, 0x18, 0x60, 0x70, 0x73];
+    let message = LegacyMessage::new(Some(1), None, Some(&vec![0; 16_500])).encode();
+    // The token counts the first 15 literals, and each further byte up to 255.
+    let further = message.len() - 15;
+    let block = [&[0xf0][..], &vec![0xff; further / 255], &[(further % 255) as u8], &message].concat();
+    let frame = [&FRAME_HEADER[..], &(block.len() as u32).to_le_bytes(), &block, &[0; 4]].concat();
+    let wrapper = LegacyMessage { codec: Compression::Lz4, ..LegacyMessage::new(Some(1), None, Some(&frame)) };
+    wrapper.encode().repeat(3).into()
+}
+
 pub(super) fn produce() -> Vec<Content> {
     fn request(topic_data: Vec<TopicProduceData>) -> ProduceRequest {
         ProduceRequest { acks: 1, timeout_ms: 1000, topic_data, ..ProduceRequest::default() }
@@ -55,6 +68,11 @@ pub(super) fn produce() -> Vec<Content> {
             let records = Some(compressed_message_set());
             let sets = (0..PUBLIC_PARTITIONS).map(|index| PartitionProduceData { index, records: records.clone() });
             request(vec![topic(public_topic(), sets.collect())])
+        }),
+        sized("message sets with small LZ4 blocks", 2, |space| {
+            let records = Some(wrappers_with_small_blocks());
+            let set = |element| PartitionProduceData { index: public_partition(element), records: records.clone() };
+            request(vec![topic(public_topic(), space.list(set))])
         }),
         sized("partitions", 12, |space| {
             let batches = space.list(|element| PartitionProduceData { index: element.number as i32, records: None });
