@@ -52,6 +52,14 @@ impl Log {
         previous.map_or(Ok(()), |previous| remove_if_exists(&*self.disk, &self.confirmation_path(previous)))
     }
 
+    /// Creates the file of the confirmation again after the directory was lost. Leaves the fsync to the caller.
+    pub(super) fn rewrite_confirmation(&self) -> Result<(), DiskError> {
+        if let Some(epoch) = self.confirmed_in {
+            self.disk.open(&self.confirmation_path(epoch), OpenMode::Create)?;
+        }
+        Ok(())
+    }
+
     fn confirmation_path(&self, epoch: LeaderEpoch) -> PathBuf {
         self.dir.join(format!("{CONFIRMATION_PREFIX}{epoch}"))
     }

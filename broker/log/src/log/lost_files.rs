@@ -80,6 +80,7 @@ impl Log {
         if let Some(offset) = self.removals.stored {
             self.store_removal_offset(offset)?;
         }
+        self.rewrite_confirmation()?;
         self.closed_end = None;
         if self.snapshots.remove(&self.end) {
             self.try_write_snapshot();

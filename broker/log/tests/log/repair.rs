@@ -300,6 +300,7 @@ fn damage_that_a_flush_or_a_clean_shutdown_finds_is_repaired() {
     for (is_deleted, is_stopping) in [(false, false), (false, true), (true, false), (true, true)] {
         let [(_, source), (disk, mut log)] = [1, 2].map(idle_replica);
         let before = content(&disk, &log);
+        log.confirm_in(3).expect("stored");
         disk.corrupt(&files(&disk, "log")[0], 580, 1);
         if is_deleted {
             disk.remove_dir_all(Path::new(DIR)).expect("removed");
@@ -316,6 +317,7 @@ fn damage_that_a_flush_or_a_clean_shutdown_finds_is_repaired() {
         assert!(log.reader().is_damaged() && repair(&mut log, &source).expect("repaired"));
         let log = restart(&disk, log, Outage::ProcessDeath);
         assert!(content(&disk, &log) == before, "deleted: {is_deleted}, stopping: {is_stopping}");
+        assert_eq!(log.confirmed_in(), Some(3), "deleted: {is_deleted}, stopping: {is_stopping}");
     }
 }
 
