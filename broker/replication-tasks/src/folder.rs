@@ -387,6 +387,8 @@ impl ReplicaFolder {
         if is_new && !is_created {
             self.create_partition_dir(spec)?;
         }
+        // Without its high watermark, a follower would let any leader truncate its committed records.
+        let is_listed = is_new && !spec.is_new && known == Some(KnownDir::Present) && self.is_listed(spec)?;
         let (expected, end_at_stop, first_dirty, (high_watermark, recovery_point, log_start_offset)) = {
             let mut previous = self.previous.lock();
             // The end is checked even without a topic id, since the damage that removed the id may have removed records too.
@@ -407,7 +409,9 @@ impl ReplicaFolder {
             let known = if is_new { &Checkpoints::default() } else { &*previous };
             // A clean stop writes the log end as the recovery point.
             let end_at_stop = previous.recovery_points.get(&at).copied().filter(|_| self.had_clean_shutdown);
-            (expected, end_at_stop, known.first_dirty.get(&at).copied().unwrap_or(0), known.offsets(&at))
+            let (high_watermark, recovery_point, log_start) = known.offsets(&at);
+            let offsets = (if is_listed { committed } else { high_watermark }, recovery_point, log_start);
+            (expected, end_at_stop, known.first_dirty.get(&at).copied().unwrap_or(0), offsets)
         };
         let options = LogOptions {
             dir,
@@ -424,11 +428,7 @@ impl ReplicaFolder {
             recovery_point,
             log_start_offset,
             expected: (!spec.is_new).then_some(expected),
-            reserve: Some(Arc::clone(if spec.topic.as_str() == OFFSETS_TOPIC {
-                &self.offsets_reserve
-            } else {
-                &self.reserve
-            })),
+            reserve: Some(self.reserve_for(spec.topic)),
         };
         let opened = self.open_log(options, is_identified, now_ms, recovery);
         let (mut log, report) = opened.inspect_err(|_| self.note_committed_epochs(spec, high_watermark))?;
@@ -466,6 +466,11 @@ impl ReplicaFolder {
             partition.set_lost_end(end);
         }
         Ok(OpenedLog { partition, report, has_stale_checkpoint })
+    }
+
+    /// The free space that the logs of this topic must leave unused.
+    fn reserve_for(&self, topic: &TopicName) -> Arc<VolumeReserve> {
+        Arc::clone(if topic.as_str() == OFFSETS_TOPIC { &self.offsets_reserve } else { &self.reserve })
     }
 
     fn open_log(

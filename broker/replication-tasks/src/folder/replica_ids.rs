@@ -38,6 +38,12 @@ impl ReplicaFolder {
         write_file_durably(disk, &path, text.as_bytes())
     }
 
+    /// Whether this replica has opened its log before, so that the checkpoints' entries for its name are its own.
+    pub(super) fn is_listed(&self, spec: &ReplicaSpec<'_>) -> Result<bool, DiskError> {
+        let key = TopicIdPartition { topic: spec.topic_id, partition: spec.index };
+        Ok(read_replica_ids(self.disk.as_ref(), &self.path)?.contains(&key))
+    }
+
     /// Fails if a used log without a topic id has the name of this new replica, which would adopt it.
     pub(crate) fn reject_unidentified_log(&self, spec: &ReplicaSpec<'_>) -> Result<(), LogError> {
         let (disk, dir) = (self.disk.as_ref(), self.dir(spec.topic, spec.index));

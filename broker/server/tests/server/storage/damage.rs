@@ -269,6 +269,33 @@ fn a_new_log_survives_the_loss_of_its_topic_id_once_its_replica_is_listed() {
     }
 }
 
+/// Without its high watermark, a follower would truncate committed records to the log of a leader that was restored.
+#[test]
+fn a_listed_replica_keeps_its_high_watermark_if_it_loses_its_topic_id() {
+    let rig = Rig::new();
+    let image = with_topic(&Image::empty(), 1, "orders", None);
+    let first = rig.start_and_create(&image);
+    for sequence in 0..3 {
+        append(&first.replica("orders"), sequence);
+    }
+    first.broker.replicas.folder.checkpoint_high_watermarks(&*first.broker.replicas).unwrap();
+    first.broker.replicas.store_ids();
+    rig.kill();
+    rig.disk.remove_file(Path::new("/data/orders-0/partition.metadata")).unwrap();
+    // As the only member of the ISR, a leader would commit the records again at once.
+    let leaderless = PartitionRecord {
+        topic_id: vec![1; 16].into(),
+        replicas: vec![1],
+        elr: vec![1],
+        leader: -1,
+        leader_epoch: 1,
+        partition_epoch: 1,
+        ..PartitionRecord::default()
+    };
+    let second = rig.start(&changed(&image, [leaderless.into()]));
+    assert_eq!(second.replica("orders").checkpointed_offsets().high_watermark, 3);
+}
+
 #[test]
 fn a_new_topic_does_not_adopt_a_log_without_a_topic_id_that_cannot_be_renamed() {
     let rig = Rig::new();
