@@ -48,7 +48,7 @@ impl ReplicaFolder {
     }
 
     /// The high watermark that the last run has stored for a log that could not be opened; 0 if it is unknown. It comes with
-    /// the leader epochs of the record below it, unless they are unknown.
+    /// the leader epochs of the record below it, unless they are unknown. If the topic allows the loss, unknown epochs are -1.
     pub fn previous_high_watermark(&self, at: &TopicPartition) -> (Offset, Option<CommittedEpochs>) {
         let high_watermark = self.previous.lock().offsets(at).0;
         (high_watermark, self.committed_epochs.lock().get(at).copied().filter(|_| high_watermark > 0))
@@ -60,11 +60,17 @@ impl ReplicaFolder {
         let epoch_at = |offset| read_leader_epoch_at(self.disk.as_ref(), &dir, offset);
         let found =
             (epoch_at(high_watermark - 1), epoch_at(high_watermark), read_confirmed_in(self.disk.as_ref(), &dir));
-        if let (Ok(Some(written_in)), Ok(next), Ok(stored)) = found {
-            let at = TopicPartition { topic: spec.topic.clone(), partition: spec.index };
-            let epochs = CommittedEpochs::new(written_in, [next, stored], spec.settings.unclean_leader_election);
-            self.committed_epochs.lock().insert(at, epochs);
-        }
+        let allows_loss = spec.settings.unclean_leader_election;
+        let epochs = match found {
+            (Ok(Some(written_in)), Ok(next), Ok(stored)) => {
+                CommittedEpochs::new(written_in, [next, stored], allows_loss)
+            }
+            // The records may be given up whatever their epochs are.
+            _ if allows_loss => CommittedEpochs::new(-1, [None; 2], allows_loss),
+            _ => return,
+        };
+        let at = TopicPartition { topic: spec.topic.clone(), partition: spec.index };
+        self.committed_epochs.lock().insert(at, epochs);
     }
 
     /// Calls `close_replica` and keeps the directory of the damaged log under another name, so that an empty log can copy the
