@@ -446,6 +446,19 @@ impl Image {
         self.brokers.get(&id)
     }
 
+    /// Whether the partition's leader has won an unclean election, no follower has caught up since, and another active replica
+    /// has an intact log. If that leader's log is offline, it resigns, since it may have won only as the first replica to return.
+    pub fn has_alternative_to_unclean_leader(&self, partition: &PartitionImage) -> bool {
+        let is_alternative = |id: &BrokerId| {
+            Some(*id) != partition.leader
+                && !partition.lost_logs.contains(id)
+                && self.broker(*id).is_some_and(|broker| broker.is_active())
+        };
+        partition.recovering
+            && partition.unclean_epoch == partition.leader_since
+            && partition.replicas.iter().any(is_alternative)
+    }
+
     /// The highest broker epoch ever assigned.
     pub fn highest_broker_epoch(&self) -> BrokerEpoch {
         self.highest_broker_epoch

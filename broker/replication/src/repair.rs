@@ -386,11 +386,16 @@ impl ReplicaRepair {
         }
     }
 
-    /// Whether the broker has to report the log to the controller as damaged. The last member of an ISR stays the leader.
+    /// Whether the broker has to report the log to the controller as damaged. The last member of an ISR stays the leader,
+    /// unless another replica can do better.
     pub fn needs_report(&self, facts: &RepairFacts<'_>) -> bool {
         let leaves_isr = facts.is_in_sync() && facts.partition.isr.len() > 1;
         let leaves_elr = matches!(self.phase, Phase::Replacing { .. }) && facts.other_leader().is_some();
-        !facts.is_lost() && ((self.is_excluded(facts) && (leaves_isr || leaves_elr)) || self.blocks_followers(facts))
+        let resigns = facts.condition == LogCondition::Offline
+            && facts.partition.isr == [facts.local]
+            && facts.image.has_alternative_to_unclean_leader(facts.partition);
+        let leaves = self.is_excluded(facts) && (leaves_isr || leaves_elr);
+        !facts.is_lost() && (leaves || resigns || self.blocks_followers(facts))
     }
 
     /// Whether this replica leads alone, and no follower gets past records that are not committed and that only this log

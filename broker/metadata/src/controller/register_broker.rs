@@ -270,7 +270,8 @@ fn hand_over(
 fn is_last_leader(image: &Image, partition: &PartitionImage, registered: &BrokerImage) -> bool {
     if partition.isr == [registered.id] {
         // A member of the ELR has all committed records.
-        return !partition.elr.iter().any(|id| image.broker(*id).is_some_and(|broker| broker.is_active()));
+        let has_eligible = partition.elr.iter().any(|id| image.broker(*id).is_some_and(|broker| broker.is_active()));
+        return !has_eligible && !image.has_alternative_to_unclean_leader(partition);
     }
     // A full disk both keeps a log from opening and gets the broker fenced, in either order.
     let left = partition.last_known_isr.iter().find(|replica| replica.broker == registered.id);

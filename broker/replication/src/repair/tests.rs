@@ -277,6 +277,17 @@ fn the_last_in_sync_replica_stays_leader_unless_only_uncommitted_records_are_los
 }
 
 #[test]
+fn an_offline_winner_of_an_unclean_election_resigns_once_an_intact_replica_is_active() {
+    let mut test = Test::new(1, &[1]);
+    test.condition = LogCondition::Offline;
+    assert!(!test.exclusion().0, "a leader with all committed records stays");
+    (test.partition.recovering, test.partition.unclean_epoch) = (true, test.partition.leader_since);
+    assert!(test.exclusion().0);
+    test.partition.lost_logs = vec![BrokerId(2), BrokerId(3)];
+    assert!(!test.exclusion().0);
+}
+
+#[test]
 fn the_bucket_supplies_what_no_replica_has_and_its_failure_proves_nothing() {
     let mut test = Test::new(1, &[1]);
     test.tiered_end = 41;

@@ -169,6 +169,21 @@ fn a_damaged_leader_that_is_alone_in_the_isr_yields_to_an_active_member_of_the_e
 }
 
 #[test]
+fn an_offline_winner_of_an_unclean_election_yields_to_an_intact_replica() {
+    let mut cluster = Cluster::of(2);
+    cluster.topic("t", &[&[1, 2]], &[("unclean.leader.election.enable", "true")]);
+    cluster.propose("t", &[1]).expect("accepted");
+    cluster.set(1, BrokerState::Fenced);
+    let report = RegisterBroker { damaged_logs: vec![cluster.key("t", 0)], ..start_of(2) };
+    cluster.register(&report).expect("accepted");
+    assert_eq!(cluster.show("t"), "1,2 | 2 @ 1.2 | 2 |  | recovering");
+    cluster.set(1, BrokerState::Unfenced);
+    cluster.register(&report).expect("accepted");
+    let partition = cluster.partition("t", 0);
+    assert_eq!((partition.leader, &partition.lost_logs[..]), (Some(BrokerId(1)), &[BrokerId(2)][..]));
+}
+
+#[test]
 fn a_new_incarnation_is_fenced_and_has_a_higher_epoch() {
     let mut cluster = Cluster::of(1);
     let before = cluster.image.broker(BrokerId(1)).expect("exists").as_ref().clone();
