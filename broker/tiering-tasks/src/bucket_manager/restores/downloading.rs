@@ -58,7 +58,10 @@ pub(super) async fn finish_cluster(
     }
     let settings = parts.settings.overriding_settings(&parts.metadata.image(), parts.id);
     if !settings.is_empty() {
-        tracing::warn!(?settings, "restored settings override the configuration; change them with kafka-configs.sh");
+        tracing::warn!(
+            ?settings,
+            "restored settings override the configuration; change them with `odradek broker alter`"
+        );
     }
     if parts.settings.current_number(&parts.metadata.image(), parts.id, RETENTION_PAUSED) != 0 {
         tracing::warn!(
