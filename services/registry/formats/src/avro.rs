@@ -7,6 +7,7 @@ mod decimal;
 mod decoder;
 mod encoder;
 mod entities;
+mod fields;
 mod parser;
 mod printer;
 mod types;
@@ -18,7 +19,9 @@ use crate::budget::{Budget, MAX_SCHEMA_BYTES};
 use crate::error::Error;
 use crate::format::{Dependency, Direction, Notation};
 use crate::json::Json;
+use crate::shape::{Shape, ShapeBuilder, ShapeKind};
 use crate::tagging::TagEditor;
+use crate::visitor::Output;
 
 pub(crate) struct AvroSchema {
     types: Types,
@@ -95,6 +98,20 @@ impl AvroSchema {
 
     pub(crate) fn decode(&self, notation: Notation, bytes: &[u8], budget: &mut Budget) -> Result<Json, Error> {
         decoder::decode(&self.types, self.root, notation, bytes, budget)
+    }
+
+    pub(crate) fn describe(&self, builder: &mut ShapeBuilder<'_>) -> Result<ShapeKind, Error> {
+        fields::describe(&self.types, self.root, builder)
+    }
+
+    pub(crate) fn visit(
+        &self,
+        shape: &Shape,
+        bytes: &[u8],
+        output: &mut Output<'_>,
+        budget: &mut Budget,
+    ) -> Result<(), Error> {
+        fields::visit(&self.types, self.root, shape, bytes, output, budget)
     }
 
     pub(crate) fn encode(&self, notation: Notation, value: &Json, budget: &mut Budget) -> Result<Vec<u8>, Error> {

@@ -11,6 +11,7 @@ mod decimal;
 mod difference;
 mod draft;
 mod entities;
+mod fields;
 mod graph;
 mod look_around;
 mod matching;
@@ -18,11 +19,13 @@ mod pattern;
 mod resources;
 mod validation;
 
-use self::graph::Node;
+pub(crate) use self::fields::visit;
+use self::graph::{Node, ROOT};
 use crate::budget::Budget;
 use crate::error::Error;
 use crate::format::{Dependency, Direction};
 use crate::json::Json;
+use crate::shape::{ShapeBuilder, ShapeKind};
 use crate::tagging::TagEditor;
 
 pub(crate) struct JsonSchema {
@@ -80,6 +83,10 @@ impl JsonSchema {
         budget: &mut Budget,
     ) -> Result<Vec<String>, Error> {
         compatibility::compare(&writer.nodes, &self.nodes, direction, budget)
+    }
+
+    pub(crate) fn describe(&self, builder: &mut ShapeBuilder<'_>) -> Result<ShapeKind, Error> {
+        fields::describe(&self.nodes, &[ROOT], builder)
     }
 
     pub(crate) fn validate(&self, value: &Json, budget: &mut Budget) -> Result<(), Error> {

@@ -16,6 +16,7 @@ mod encoder;
 mod entities;
 mod extensions;
 mod features;
+mod fields;
 mod json_forms;
 mod lexer;
 mod linker;
@@ -38,12 +39,14 @@ use base64::engine::general_purpose::{STANDARD, STANDARD_NO_PAD};
 
 use self::normalizer::{Order, normalize};
 use self::tree::{File, Import, qualify};
-use self::types::{MessageType, Types};
+use self::types::Types;
 use crate::budget::{Budget, MAX_SCHEMA_BYTES};
 use crate::error::Error;
 use crate::format::{Dependency, Direction, Notation};
 use crate::json::Json;
+use crate::shape::{Shape, ShapeBuilder, ShapeKind};
 use crate::tagging::TagEditor;
+use crate::visitor::Output;
 
 pub(crate) struct ProtobufSchema {
     /// The syntax tree is not kept: it is ten times as large, and only registration needs it.
@@ -141,11 +144,39 @@ impl ProtobufSchema {
     }
 
     pub(crate) fn decode(&self, notation: Notation, bytes: &[u8], budget: &mut Budget) -> Result<Json, Error> {
+        let (message, fields) = self.find_message(bytes)?;
+        decoder::decode(&self.types, notation, &self.types.messages[message], fields, budget)
+    }
+
+    pub(crate) fn describe(&self, message: usize, builder: &mut ShapeBuilder<'_>) -> Result<ShapeKind, Error> {
+        if message >= self.types.messages.len() {
+            return Err(Error::invalid("the schema has no such message"));
+        }
+        fields::describe(&self.types, message, builder)
+    }
+
+    pub(crate) fn visit(
+        &self,
+        message: usize,
+        shape: &Shape,
+        bytes: &[u8],
+        output: &mut Output<'_>,
+        budget: &mut Budget,
+    ) -> Result<(), Error> {
+        let (found, content) = self.find_message(bytes)?;
+        if found != message {
+            return Err(Error::invalid("the message indexes name another message than the expected one"));
+        }
+        fields::visit(&self.types, &self.types.messages[message], shape, content, output, budget)
+    }
+
+    /// The message of a record as an index of [`Types::messages`], and the bytes of its fields.
+    pub(crate) fn find_message<'a>(&self, bytes: &'a [u8]) -> Result<(usize, &'a [u8]), Error> {
         let mut fields = bytes;
         match (self.read_indexes(&mut fields), &self.types.top_level[self.indexed_file][..]) {
-            (Ok(message), _) => decoder::decode(&self.types, notation, message, fields, budget),
+            (Ok(message), _) => Ok((message, fields)),
             // KafkaJS writes no indexes. Among several messages a guess could show values under wrong names.
-            (Err(_), &[only]) => decoder::decode(&self.types, notation, &self.types.messages[only], bytes, budget),
+            (Err(_), &[only]) => Ok((only, bytes)),
             (Err(error), _) => Err(error),
         }
     }
@@ -157,20 +188,20 @@ impl ProtobufSchema {
             }
             None => vec![0],
         };
-        let message = self.read_indexes(&mut bytes.as_slice())?;
+        let message = &self.types.messages[self.read_indexes(&mut bytes.as_slice())?];
         bytes.extend(encoder::encode(&self.types, message, value, budget)?);
         Ok(bytes)
     }
 
     /// Reads a count and that number of indexes, all zigzag varints: the path to a nested message. No index means `[0]`.
-    fn read_indexes(&self, bytes: &mut &[u8]) -> Result<&MessageType, Error> {
+    fn read_indexes(&self, bytes: &mut &[u8]) -> Result<usize, Error> {
         let unknown = || Error::invalid("the schema has no message at the message indexes");
         let mut next = || usize::try_from(wire::unzigzag(wire::read_varint(bytes)?)).map_err(|_| unknown());
-        let at = |list: &[usize], index: usize| list.get(index).map(|id| &self.types.messages[*id]).ok_or_else(unknown);
+        let at = |list: &[usize], index: usize| list.get(index).copied().ok_or_else(unknown);
         let count = next()?;
         let mut message = at(&self.types.top_level[self.indexed_file], if count == 0 { 0 } else { next()? })?;
         for _ in 1..count {
-            message = at(&message.nested, next()?)?;
+            message = at(&self.types.messages[message].nested, next()?)?;
         }
         Ok(message)
     }

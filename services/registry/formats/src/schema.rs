@@ -15,9 +15,9 @@ use crate::tagging::{EntityTags, TagEditor};
 use crate::xsd::XsdSchema;
 
 /// A valid schema with its dependencies. Threads can share it.
-pub struct Schema(Parsed);
+pub struct Schema(pub(crate) Parsed);
 
-enum Parsed {
+pub(crate) enum Parsed {
     Avro(Box<AvroSchema>),
     Json(Box<JsonSchema>),
     Protobuf(Box<ProtobufSchema>),
@@ -258,6 +258,18 @@ impl Schema {
                 budget.spend_bytes(bytes.len())?;
                 Ok(Json::from(text()?))
             }
+        }
+    }
+
+    /// Identifies the Protobuf message that these bytes contain, among the messages of the schema. The bytes are the
+    /// input of [`Schema::decode`]. For other formats, the result is 0.
+    ///
+    /// # Errors
+    /// Returns [`Error::Invalid`] if the message indexes name no message.
+    pub fn message_of(&self, bytes: &[u8]) -> Result<usize, Error> {
+        match &self.0 {
+            Parsed::Protobuf(schema) => Ok(schema.find_message(bytes)?.0),
+            Parsed::Avro(_) | Parsed::Json(_) | Parsed::Xsd(_) => Ok(0),
         }
     }
 

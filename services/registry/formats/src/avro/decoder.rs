@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 
 use super::parser::spell_double;
-use super::types::{Kind, Type, TypeId};
+use super::types::{Enum, Kind, Type, TypeId};
 use crate::budget::{Budget, MAX_DEPTH};
 use crate::error::Error;
 use crate::format::Notation;
@@ -27,21 +27,25 @@ pub(super) fn decode(
     }
     let mut decoder = Decoder { types, notation, rest: bytes, budget };
     let value = decoder.read_value(root, 0)?;
-    match decoder.rest.len() {
-        0 => Ok(value),
-        extra => Err(Error::invalid(format!("{extra} bytes follow the end of the value"))),
-    }
+    decoder.check_end().map(|()| value)
 }
 
-struct Decoder<'a> {
-    types: &'a [Type],
-    notation: Notation,
-    rest: &'a [u8],
-    budget: &'a mut Budget,
+pub(super) struct Decoder<'a> {
+    pub types: &'a [Type],
+    pub notation: Notation,
+    pub rest: &'a [u8],
+    pub budget: &'a mut Budget,
 }
 
 impl<'a> Decoder<'a> {
-    fn read_value(&mut self, mut id: TypeId, depth: usize) -> Result<Json, Error> {
+    pub(super) fn check_end(&self) -> Result<(), Error> {
+        match self.rest.len() {
+            0 => Ok(()),
+            extra => Err(Error::invalid(format!("{extra} bytes follow the end of the value"))),
+        }
+    }
+
+    pub(super) fn read_value(&mut self, mut id: TypeId, depth: usize) -> Result<Json, Error> {
         // Nulls and empty records take no bytes, so the input does not bound their number.
         self.budget.spend_bytes(2 * size_of::<Json>())?;
         let types = self.types;
@@ -65,7 +69,7 @@ impl<'a> Decoder<'a> {
                 let (mut members, mut left_in_block) = (BTreeMap::new(), 0);
                 while self.start_item(&mut left_in_block)? {
                     self.budget.spend_bytes(2 * size_of::<String>())?;
-                    members.insert(self.read_string()?, self.read_value(*value_type, depth + 1)?);
+                    members.insert(self.read_text()?.to_owned(), self.read_value(*value_type, depth + 1)?);
                 }
                 Ok(Json::Object(members.into_iter().collect()))
             }
@@ -80,24 +84,18 @@ impl<'a> Decoder<'a> {
             }
             Kind::Union(_) => unreachable!("the parser refuses a union within a union"),
             Kind::Null => Ok(Json::Null),
-            Kind::Boolean => match self.read_array()? {
-                [byte @ (0 | 1)] => Ok(Json::Bool(byte == 1)),
-                _ => Err(Error::invalid("a boolean is neither 0 nor 1")),
-            },
-            Kind::Int => match self.read_long()? {
-                number if i32::try_from(number).is_ok() => Ok(number.into()),
-                _ => Err(Error::invalid("an int has more than 32 bits")),
-            },
+            Kind::Boolean => self.read_boolean().map(Json::Bool),
+            Kind::Int => self.read_int().map(Json::from),
             Kind::Long => self.read_long().map(Json::from),
             Kind::Float => self.read_array().map(f32::from_le_bytes).map(|number| show_float(number.into(), &number)),
             Kind::Double => self.read_array().map(f64::from_le_bytes).map(|number| show_float(number, &number)),
-            Kind::String => self.read_string().map(Json::String),
+            Kind::String => self.read_text().map(Json::from),
             Kind::Bytes => self.read_bytes().map(|bytes| show_bytes(&types[id], self.notation, bytes)),
             Kind::Fixed(size) => self.take(*size).map(|bytes| show_bytes(&types[id], self.notation, bytes)),
             Kind::Enum(enumeration) => {
-                let symbol = &enumeration.symbols[self.read_index(enumeration.symbols.len(), "symbol of an enum")?];
+                let symbol = self.read_symbol(enumeration)?;
                 self.budget.spend_bytes(symbol.len())?;
-                Ok(symbol.as_str().into())
+                Ok(symbol.into())
             }
         }
     }
@@ -113,7 +111,7 @@ impl<'a> Decoder<'a> {
     }
 
     /// Whether the array or map has another item.
-    fn start_item(&mut self, left_in_block: &mut u64) -> Result<bool, Error> {
+    pub(super) fn start_item(&mut self, left_in_block: &mut u64) -> Result<bool, Error> {
         if *left_in_block == 0 {
             let count = self.read_long()?;
             if count == 0 {
@@ -128,33 +126,51 @@ impl<'a> Decoder<'a> {
         Ok(true)
     }
 
-    fn take(&mut self, length: usize) -> Result<&'a [u8], Error> {
+    pub(super) fn take(&mut self, length: usize) -> Result<&'a [u8], Error> {
         self.rest.split_off(..length).ok_or_else(|| Error::invalid("the bytes end within the value"))
     }
 
-    fn read_array<const N: usize>(&mut self) -> Result<[u8; N], Error> {
+    pub(super) fn read_array<const N: usize>(&mut self) -> Result<[u8; N], Error> {
         let mut array = [0; N];
         array.copy_from_slice(self.take(N)?);
         Ok(array)
     }
 
-    fn read_long(&mut self) -> Result<i64, Error> {
+    pub(super) fn read_boolean(&mut self) -> Result<bool, Error> {
+        match self.read_array()? {
+            [byte @ (0 | 1)] => Ok(byte == 1),
+            _ => Err(Error::invalid("a boolean is neither 0 nor 1")),
+        }
+    }
+
+    pub(super) fn read_int(&mut self) -> Result<i64, Error> {
+        match self.read_long()? {
+            number if i32::try_from(number).is_ok() => Ok(number),
+            _ => Err(Error::invalid("an int has more than 32 bits")),
+        }
+    }
+
+    pub(super) fn read_long(&mut self) -> Result<i64, Error> {
         let zigzag = read_varint(&mut self.rest)?;
         Ok((zigzag >> 1).cast_signed() ^ -(zigzag & 1).cast_signed())
     }
 
-    fn read_index(&mut self, count: usize, what: &str) -> Result<usize, Error> {
+    pub(super) fn read_index(&mut self, count: usize, what: &str) -> Result<usize, Error> {
         let index = usize::try_from(self.read_long()?).ok().filter(|index| *index < count);
         index.ok_or_else(|| Error::invalid(format!("the value has an unknown {what}")))
     }
 
-    fn read_bytes(&mut self) -> Result<&'a [u8], Error> {
+    pub(super) fn read_symbol(&mut self, enumeration: &'a Enum) -> Result<&'a str, Error> {
+        Ok(&enumeration.symbols[self.read_index(enumeration.symbols.len(), "symbol of an enum")?])
+    }
+
+    pub(super) fn read_bytes(&mut self) -> Result<&'a [u8], Error> {
         let length = usize::try_from(self.read_long()?).map_err(|_| Error::invalid("a length is negative"))?;
         self.take(length)
     }
 
-    fn read_string(&mut self) -> Result<String, Error> {
-        str::from_utf8(self.read_bytes()?).map(str::to_owned).map_err(|_| Error::invalid("a string is not UTF-8"))
+    pub(super) fn read_text(&mut self) -> Result<&'a str, Error> {
+        str::from_utf8(self.read_bytes()?).map_err(|_| Error::invalid("a string is not UTF-8"))
     }
 }
 

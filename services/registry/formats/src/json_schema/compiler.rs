@@ -9,8 +9,8 @@ use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
 use super::decimal::Decimal;
 use super::draft::Draft;
 use super::graph::{
-    ArrayRules, Branch, Combinator, FALSE, Kind, Limit, Node, NodeId, ObjectRules, ROOT, Remainder, TRUE, lookup_bytes,
-    value_key,
+    ArrayRules, Branch, Combinator, FALSE, Kind, Limit, Node, NodeId, ObjectRules, ROOT, Remainder, TRUE, TimeFormat,
+    lookup_bytes, value_key,
 };
 use super::pattern;
 use super::resources::{Place, Resources, Scope};
@@ -277,7 +277,12 @@ impl<'a> Compiler<'a, '_> {
             limits.extend(self.limit(keyword, name != "number")?);
         }
         self.budget.spend_bytes(limits.capacity() * size_of::<Limit>())?;
-        Ok(Node { limits, requires_type: true, ..plain(kind) })
+        let time_format = match self.get("format").and_then(Json::as_str) {
+            Some("date") => Some(TimeFormat::Date),
+            Some("date-time") => Some(TimeFormat::DateTime),
+            _ => None,
+        };
+        Ok(Node { limits, requires_type: true, time_format, ..plain(kind) })
     }
 
     fn limit(&self, keyword: &'static str, is_count: bool) -> Result<Option<Limit>, Error> {

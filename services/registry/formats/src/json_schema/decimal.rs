@@ -48,6 +48,13 @@ impl Decimal {
         self.exponent >= 0
     }
 
+    /// The value, if it is an integer that fits.
+    pub(super) fn to_i64(&self) -> Option<i64> {
+        let magnitude = if self.digits.is_empty() { 0 } else { self.digits.parse::<i128>().ok()? };
+        let magnitude = magnitude.checked_mul(10_i128.checked_pow(u32::try_from(self.exponent).ok()?)?)?;
+        i64::try_from(if self.sign.is_lt() { -magnitude } else { magnitude }).ok()
+    }
+
     /// Whether it is positive and has at most 37 digits, so that ten times a remainder fits 128 bits.
     pub(super) fn is_divisor(&self) -> bool {
         self.sign.is_gt() && self.digits.len() <= 37

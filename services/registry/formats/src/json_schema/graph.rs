@@ -33,6 +33,14 @@ pub(super) struct Node {
     pub(super) has_default: bool,
     /// `"connect.type": "bytes"`. Kafka Connect's converter has written such fields with different types.
     pub(super) is_connect_bytes: bool,
+    /// The `format` of a string. It only selects the type of a field, and no value is validated against it.
+    pub(super) time_format: Option<TimeFormat>,
+}
+
+#[derive(Clone, Copy)]
+pub(super) enum TimeFormat {
+    Date,
+    DateTime,
 }
 
 #[derive(Default)]

@@ -24,23 +24,42 @@ pub(super) fn decode(
     bytes: &[u8],
     budget: &mut Budget,
 ) -> Result<Json, Error> {
-    Decoder { types, notation, budget }.message(message, &[Raw { bytes, ..Raw::default() }], 1)
+    Decoder { types, notation, has_unknown_fields: false, budget }.message(
+        message,
+        &[Raw { bytes, ..Raw::default() }],
+        1,
+    )
 }
 
-struct Decoder<'a> {
-    types: &'a Types,
-    notation: Notation,
-    budget: &'a mut Budget,
+pub(super) struct Decoder<'a> {
+    pub(super) types: &'a Types,
+    pub(super) notation: Notation,
+    /// Whether a message had a field that the result lacks, because the schema does not declare it.
+    pub(super) has_unknown_fields: bool,
+    pub(super) budget: &'a mut Budget,
 }
 
 impl Decoder<'_> {
+    pub(super) fn split<'r>(
+        &mut self,
+        message: &MessageType,
+        occurrences: &[Raw<'r>],
+    ) -> Result<BTreeMap<usize, Vec<Raw<'r>>>, Error> {
+        message.split(occurrences, &mut self.has_unknown_fields, self.budget)
+    }
+
     /// `depth` is the level of the resulting object.
-    fn message(&mut self, message: &MessageType, occurrences: &[Raw<'_>], depth: usize) -> Result<Json, Error> {
+    pub(super) fn message(
+        &mut self,
+        message: &MessageType,
+        occurrences: &[Raw<'_>],
+        depth: usize,
+    ) -> Result<Json, Error> {
         if depth >= MAX_DEPTH {
             return Err(Error::TooDeep);
         }
         self.budget.spend(message.fields.len() / 8)?;
-        let mut values = message.split(occurrences, self.budget)?;
+        let mut values = self.split(message, occurrences)?;
         let form = Form::of(message);
         if form == Some(Form::Any) {
             let [url, content] = [0, 1].map(|position| values.get(&position).and_then(|all| all.last()).copied());
@@ -51,7 +70,7 @@ impl Decoder<'_> {
         let mut members = Vec::new();
         for (position, field) in message.fields.iter().enumerate() {
             let values = values.remove(&position).unwrap_or_default();
-            if !values.is_empty() || field.has_implicit_presence() || (field.is_repeated() && !field.is_extension()) {
+            if !values.is_empty() || field.has_value_when_absent() {
                 let is_standard = self.notation == Notation::Standard && form.is_none();
                 let name = field.json_name.as_deref().filter(|_| is_standard).unwrap_or(&field.name);
                 self.budget.spend_bytes(size_of::<String>() + name.len())?;
@@ -81,7 +100,7 @@ impl Decoder<'_> {
         Ok(Some(Json::Object(members)))
     }
 
-    fn field(&mut self, field: &FieldType, values: &[Raw<'_>], depth: usize) -> Result<Json, Error> {
+    pub(super) fn field(&mut self, field: &FieldType, values: &[Raw<'_>], depth: usize) -> Result<Json, Error> {
         if !field.is_repeated() {
             return self.value(field, values, depth);
         }
@@ -99,7 +118,7 @@ impl Decoder<'_> {
     fn map(&mut self, entry: &MessageType, entries: &[Raw<'_>], depth: usize) -> Result<Json, Error> {
         let mut members = BTreeMap::new();
         for occurrence in entries.chunks(1) {
-            let mut values = entry.split(occurrence, self.budget)?;
+            let mut values = self.split(entry, occurrence)?;
             let [key, value] = [0, 1].map(|position| values.remove(&position).unwrap_or_default());
             let key = match self.value(&entry.fields[0], &key, depth)? {
                 Json::String(text) => text,
@@ -123,8 +142,7 @@ impl Decoder<'_> {
             },
             Kind::Scalar(scalar) => {
                 self.budget.spend_bytes(raw.bytes.len() / 3 * 4)?;
-                scalar_json(scalar, raw)
-                    .ok_or_else(|| Error::invalid(format!("the field '{}' is not UTF-8", field.name)))
+                scalar_json(scalar, raw).ok_or_else(|| field.not_utf8())
             }
         }
     }

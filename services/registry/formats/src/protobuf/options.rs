@@ -129,7 +129,7 @@ impl<'a> Options<'a> {
             return Err(Error::TooDeep);
         }
         let mut members = Vec::new();
-        for (position, values) in message.split(occurrences, budget)? {
+        for (position, values) in message.split(occurrences, &mut false, budget)? {
             let field = &message.fields[position];
             budget.spend_bytes(4 * size_of::<(String, Constant)>() + field.name.len())?;
             if field.has_implicit_presence() && values.last().is_some_and(|raw| raw.bits == 0 && raw.bytes.is_empty()) {

@@ -148,6 +148,15 @@ impl FieldType {
             && self.oneof.is_none()
             && !self.is_extension()
     }
+
+    /// Whether a decoded message shows the field as zero or empty if its bytes lack the field.
+    pub(super) fn has_value_when_absent(&self) -> bool {
+        self.has_implicit_presence() || (self.is_repeated() && !self.is_extension())
+    }
+
+    pub(super) fn not_utf8(&self) -> Error {
+        Error::invalid(format!("the field '{}' is not UTF-8", self.name))
+    }
 }
 
 impl MessageType {
@@ -170,10 +179,12 @@ impl MessageType {
 
     /// Merges the occurrences of a message. Returns the values of its fields by their index in [`Self::fields`].
     ///
-    /// Packed values are unpacked. Unknown fields, other wire types and replaced members of oneofs are dropped.
+    /// Packed values are unpacked. Replaced members of oneofs are dropped. So are unknown fields and other wire types,
+    /// which set `has_unknown_fields`.
     pub(super) fn split<'a>(
         &self,
         occurrences: &[Raw<'a>],
+        has_unknown_fields: &mut bool,
         budget: &mut Budget,
     ) -> Result<BTreeMap<usize, Vec<Raw<'a>>>, Error> {
         let mut values = BTreeMap::<usize, Vec<Raw<'a>>>::new();
@@ -181,7 +192,10 @@ impl MessageType {
         for mut input in occurrences.iter().map(|raw| raw.bytes) {
             while !input.is_empty() {
                 let (number, mut raw) = wire::read_field(&mut input, budget)?;
-                let Some(position) = self.position(number) else { continue };
+                let Some(position) = self.position(number) else {
+                    *has_unknown_fields = true;
+                    continue;
+                };
                 let field = &self.fields[position];
                 if raw.wire_type == field.kind.wire_type() {
                     let previous = field.oneof.and_then(|oneof| chosen.insert(oneof, position));
@@ -195,6 +209,8 @@ impl MessageType {
                         let item = wire::read_untagged(&mut raw.bytes, field.kind.wire_type())?;
                         values.entry(position).or_default().push(item);
                     }
+                } else {
+                    *has_unknown_fields = true;
                 }
             }
         }
