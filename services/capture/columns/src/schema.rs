@@ -149,15 +149,9 @@ impl TableSchema {
 
     /// The field at a path of names that leads only through structs.
     pub fn find(&self, path: &[&str]) -> Option<&Field> {
-        let (last, parents) = path.split_last()?;
-        let mut fields = &self.fields;
-        for name in parents {
-            match &fields.iter().find(|field| field.name == *name)?.field_type {
-                Type::Nested(Nested::Struct { fields: children }) => fields = children,
-                _ => return None,
-            }
-        }
-        fields.iter().find(|field| field.name == *last)
+        let (first, rest) = path.split_first()?;
+        let column = self.fields.iter().find(|field| field.name == *first)?;
+        rest.iter().try_fold(column, |parent, name| parent.field_type.field(name))
     }
 
     /// The highest field id of this version. A table that has dropped a column may have assigned higher ones.
@@ -193,7 +187,56 @@ impl Field {
     }
 }
 
+impl Type {
+    /// The field of a struct.
+    pub(crate) fn field(&self, name: &str) -> Option<&Field> {
+        let Self::Nested(Nested::Struct { fields }) = self else { return None };
+        fields.iter().find(|field| field.name == name)
+    }
+
+    /// Whether a field, an element or a value of this type is required. The capture fills no such column.
+    pub(crate) fn forbids_null_parts(&self) -> bool {
+        match self {
+            Self::Primitive(_) => false,
+            Self::Nested(Nested::Struct { fields }) => fields.iter().any(|field| field.required),
+            Self::Nested(Nested::List { element_required, .. }) => *element_required,
+            Self::Nested(Nested::Map { value_required, .. }) => *value_required,
+        }
+    }
+}
+
 impl Primitive {
+    /// The types without parameters.
+    pub(crate) const PLAIN: [Self; 10] = [
+        Self::Boolean,
+        Self::Int,
+        Self::Long,
+        Self::Float,
+        Self::Double,
+        Self::Date,
+        Self::Timestamp,
+        Self::Timestamptz,
+        Self::String,
+        Self::Binary,
+    ];
+
+    /// A decimal, if its parameters are valid.
+    pub(crate) fn decimal(precision: i32, scale: i32) -> Option<Self> {
+        let is_valid = (1..=38).contains(&precision) && (0..=precision).contains(&scale);
+        is_valid.then_some(Self::Decimal { precision: precision as u8, scale: scale as u8 })
+    }
+
+    /// Whether Iceberg lets a column change from this type to a wider one.
+    pub(crate) fn promotes_to(&self, wider: &Self) -> bool {
+        match (self, wider) {
+            (Self::Int, Self::Long) | (Self::Float, Self::Double) => true,
+            (Self::Decimal { precision, scale }, Self::Decimal { precision: more_digits, scale: same_scale }) => {
+                precision < more_digits && scale == same_scale
+            }
+            _ => false,
+        }
+    }
+
     /// The name of the type, without the parameters of a decimal.
     pub(crate) fn name(&self) -> &str {
         match self {
@@ -214,16 +257,13 @@ impl Primitive {
 
     fn parse_decimal(text: &str) -> Option<Self> {
         let (precision, scale) = text.strip_prefix("decimal(")?.strip_suffix(')')?.split_once(',')?;
-        let (precision, scale) = (precision.trim().parse().ok()?, scale.trim().parse().ok()?);
-        ((1..=38).contains(&precision) && scale <= precision).then_some(Self::Decimal { precision, scale })
+        Self::decimal(precision.trim().parse().ok()?, scale.trim().parse().ok()?)
     }
 }
 
 impl From<String> for Primitive {
     fn from(text: String) -> Self {
-        let numbers = [Self::Boolean, Self::Int, Self::Long, Self::Float, Self::Double];
-        let others = [Self::Date, Self::Timestamp, Self::Timestamptz, Self::String, Self::Binary];
-        let known = numbers.into_iter().chain(others).find(|primitive| primitive.name() == text);
+        let known = Self::PLAIN.into_iter().find(|primitive| primitive.name() == text);
         known.or_else(|| Self::parse_decimal(&text)).unwrap_or(Self::Other(text))
     }
 }
