@@ -23,7 +23,7 @@ pub use error::{BadRecord, Error};
 pub use evolution::{Columns, MAX_COLUMNS, Planned};
 pub use kafka_column::{Record, stored_timestamp_ms};
 pub use mapping::MAPPING_PROPERTY;
-pub use parquet_file::{ColumnStatistics, ParquetFile, Statistics};
+pub use parquet_file::{ColumnStatistics, Origin, ParquetFile, Statistics, merge_parquet, read_origins};
 pub use plan::{Plan, Source};
 pub use rows::Rows;
 pub use schema::{Field, KAFKA_COLUMN, Nested, PARTITION_FIELD, Primitive, TableSchema, Type};

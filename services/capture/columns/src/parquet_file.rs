@@ -6,8 +6,14 @@
 //! which the entry starts a new item, or is 0 for a new row. One leaf is processed at a time, which bounds the memory.
 
 mod encoder;
+mod footer;
 mod layout;
+mod merge;
+mod origins;
+mod reader;
 mod writer;
 
 pub(crate) use encoder::encode;
+pub use merge::merge_parquet;
+pub use origins::{Origin, read_origins};
 pub use writer::{ColumnStatistics, ParquetFile, Statistics};
