@@ -1,7 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 //! An object store in a directory, with one file for each object. Several processes may share it.
 //!
-//! An upload is written to a temporary file, fsynced, and then renamed, so no reader ever sees a part of an object.
+//! An upload is written to a temporary file, fsynced, and then renamed, so no reader ever sees a part of an object. A
+//! conditional upload makes a hard link instead, which fails if the name exists.
 use std::collections::BTreeSet;
 use std::fs::{self, File};
 use std::hash::{BuildHasher as _, RandomState};
@@ -19,7 +20,9 @@ use crate::config::StoreUrl;
 use crate::error::{Operation, StoreErrorKind, StoreFailure};
 use crate::key::{check_key, check_prefix};
 use crate::silence::with_default_timeout;
-use crate::store::{MAX_PAGE_ITEMS, ObjectInfo, ObjectStore, Page, StoreFuture, check_deletion, check_range};
+use crate::store::{
+    MAX_PAGE_ITEMS, ObjectInfo, ObjectStore, Page, StoreFuture, check_deletion, check_range, has_content,
+};
 
 /// The directory of the temporary files. No key begins with a dot.
 const UPLOADS: &str = ".uploads";
@@ -75,11 +78,18 @@ impl DirectoryStore {
 impl ObjectStore for DirectoryStore {
     fn put<'a>(&'a self, key: &'a str, chunks: Vec<Bytes>) -> StoreFuture<'a, ()> {
         self.run(Operation::Put, key, move |root, key| {
-            write_object(root, key, |file| {
+            write_object(root, key, replace, |file| {
                 let mut writer = BufWriter::new(file);
                 chunks.iter().try_for_each(|chunk| writer.write_all(chunk))?;
                 writer.flush()
             })
+        })
+    }
+
+    fn create<'a>(&'a self, key: &'a str, content: Bytes) -> StoreFuture<'a, bool> {
+        self.run(Operation::Put, key, move |root, key| {
+            write_object(root, key, link_if_absent, |file| file.write_all(&content))?;
+            has_content(read_object(root, key, content.len()), &content)
         })
     }
 
@@ -92,14 +102,7 @@ impl ObjectStore for DirectoryStore {
     }
 
     fn get<'a>(&'a self, key: &'a str, max_bytes: usize) -> StoreFuture<'a, Bytes> {
-        self.run(Operation::Get, key, move |root, key| {
-            let (file, size) = open_object(root, key)?;
-            if size > max_bytes as u64 {
-                Err(StoreFailure::too_large(max_bytes))
-            } else {
-                read(&file, 0, size as usize)
-            }
-        })
+        self.run(Operation::Get, key, move |root, key| read_object(root, key, max_bytes))
     }
 
     fn list<'a>(
@@ -154,7 +157,7 @@ impl ObjectStore for DirectoryStore {
         let (source, from) = (source.clone(), from.to_owned());
         self.run(Operation::Copy, to, move |root, to| {
             let mut original = open_source(&source, &from).map_err(|failure| failure.while_copying(&source, &from))?;
-            write_object(root, to, |file| io::copy(&mut original, file).map(drop))
+            write_object(root, to, replace, |file| io::copy(&mut original, file).map(drop))
         })
     }
 }
@@ -212,7 +215,31 @@ fn read(file: &File, position: u64, length: usize) -> Result<Bytes, StoreFailure
     Ok(bytes.into())
 }
 
-fn write_object(root: &Path, key: &str, fill: impl FnOnce(&mut File) -> io::Result<()>) -> Result<(), StoreFailure> {
+fn read_object(root: &Path, key: &str, max_bytes: usize) -> Result<Bytes, StoreFailure> {
+    let (file, size) = open_object(root, key)?;
+    if size > max_bytes as u64 { Err(StoreFailure::too_large(max_bytes)) } else { read(&file, 0, size as usize) }
+}
+
+/// Moves a temporary file, which is the first argument, to the path of its object.
+type Publish = fn(&Path, &Path) -> io::Result<()>;
+
+fn replace(temporary: &Path, target: &Path) -> io::Result<()> {
+    fs::rename(temporary, target)
+}
+
+fn link_if_absent(temporary: &Path, target: &Path) -> io::Result<()> {
+    match fs::hard_link(temporary, target) {
+        Err(error) if error.kind() != ErrorKind::AlreadyExists => Err(error),
+        _ => unless_missing(fs::remove_file(temporary)).map(drop),
+    }
+}
+
+fn write_object(
+    root: &Path,
+    key: &str,
+    publish: Publish,
+    fill: impl FnOnce(&mut File) -> io::Result<()>,
+) -> Result<(), StoreFailure> {
     check_key(key)?;
     let uploads = root.join(UPLOADS);
     create_directory(&uploads)?;
@@ -221,7 +248,9 @@ fn write_object(root: &Path, key: &str, fill: impl FnOnce(&mut File) -> io::Resu
     let temporary = uploads.join(format!("{:016x}", RandomState::new().hash_one(key)));
     // Objects may contain secrets, so users outside of the owner's group must not read them.
     let mut file = File::options().write(true).create_new(true).mode(0o640).open(&temporary)?;
-    if let Err(error) = fill(&mut file).and_then(|()| file.sync_all()).and_then(|()| rename(&temporary, root, key)) {
+    if let Err(error) =
+        fill(&mut file).and_then(|()| file.sync_all()).and_then(|()| rename(&temporary, root, key, publish))
+    {
         // If this fails too, a later upload removes the file.
         let _ = fs::remove_file(&temporary);
         return Err(error.into());
@@ -231,10 +260,10 @@ fn write_object(root: &Path, key: &str, fill: impl FnOnce(&mut File) -> io::Resu
     sync_directory(root)
 }
 
-fn rename(temporary: &Path, root: &Path, key: &str) -> io::Result<()> {
+fn rename(temporary: &Path, root: &Path, key: &str, publish: Publish) -> io::Result<()> {
     let attempt = || -> io::Result<()> {
         parents(key).try_for_each(|parent| create_directory(&root.join(parent)))?;
-        fs::rename(temporary, root.join(key))
+        publish(temporary, &root.join(key))
     };
     for _ in 1..MAX_RENAME_ATTEMPTS {
         if unless_missing(attempt())?.is_some() {

@@ -16,6 +16,7 @@ mod directory;
 mod error;
 mod key;
 mod memory;
+mod probe;
 mod silence;
 mod store;
 
@@ -24,8 +25,9 @@ pub use directory::DirectoryStore;
 pub use error::{Operation, StoreError, StoreErrorKind, StoreFailure};
 pub use key::{check_key, check_prefix};
 pub use memory::{MemoryStore, StoreFaults};
+pub use probe::probe_conditional_writes;
 pub use silence::{Activity, DEFAULT_SILENCE_TIMEOUT, with_default_timeout, with_silence_timeout};
 pub use store::{
     MAX_DELETE_KEYS, MAX_PAGE_ITEMS, MAX_READ_BYTES, ObjectInfo, ObjectStore, Page, StoreFuture, check_deletion,
-    check_range,
+    check_range, has_content,
 };

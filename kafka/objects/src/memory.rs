@@ -18,7 +18,9 @@ use crate::config::StoreUrl;
 use crate::error::{Operation, StoreErrorKind, StoreFailure};
 use crate::key::{check_key, check_prefix};
 use crate::silence::DEFAULT_SILENCE_TIMEOUT;
-use crate::store::{MAX_PAGE_ITEMS, ObjectInfo, ObjectStore, Page, StoreFuture, check_deletion, check_range};
+use crate::store::{
+    MAX_PAGE_ITEMS, ObjectInfo, ObjectStore, Page, StoreFuture, check_deletion, check_range, has_content,
+};
 
 /// The name of the store in errors.
 const URL: &str = "memory://bucket";
@@ -54,8 +56,16 @@ pub struct MemoryStore {
     client_outage: Arc<Mutex<Option<StoreErrorKind>>>,
 }
 
-/// A key with its new content, or with `None` for a deletion.
-type Change = (String, Option<Bytes>);
+/// A key, and what happens to its object.
+type Change = (String, Effect);
+
+#[derive(Clone)]
+enum Effect {
+    Put(Bytes),
+    /// Applies only if the object is absent at the time when the change takes effect.
+    Create(Bytes),
+    Delete,
+}
 
 #[derive(Default)]
 struct Bucket {
@@ -147,7 +157,7 @@ impl Bucket {
             }
             let applies_on_arrival = match plan.outcome {
                 Outcome::Success | Outcome::LostResponse | Outcome::Repeated => true,
-                Outcome::Failure => change.1.is_none() && self.happens(500),
+                Outcome::Failure => matches!(change.1, Effect::Delete) && self.happens(500),
                 Outcome::Outage(_) | Outcome::Late => false,
             };
             if applies_on_arrival {
@@ -158,11 +168,13 @@ impl Bucket {
 
     fn apply_due_changes(&mut self) {
         while let Some(due) = self.pending.first_entry().filter(|first| *first.key() <= Instant::now()) {
-            for (key, content) in due.remove() {
-                if let Some(content) = content {
-                    self.objects.insert(key, content);
-                } else if self.objects.remove(&key).is_some() {
-                    self.deleted.push(key);
+            for (key, effect) in due.remove() {
+                match effect {
+                    Effect::Put(content) => drop(self.objects.insert(key, content)),
+                    Effect::Create(content) => {
+                        self.objects.entry(key).or_insert(content);
+                    }
+                    Effect::Delete => self.deleted.extend(self.objects.remove(&key).map(|_| key)),
                 }
             }
         }
@@ -309,7 +321,20 @@ impl ObjectStore for MemoryStore {
         self.write(Operation::Put, key, move |_| {
             check_key(key)?;
             let content: Vec<u8> = chunks.concat();
-            Ok(vec![(key.to_owned(), Some(Bytes::from(content)))])
+            Ok(vec![(key.to_owned(), Effect::Put(Bytes::from(content)))])
+        })
+    }
+
+    fn create<'a>(&'a self, key: &'a str, content: Bytes) -> StoreFuture<'a, bool> {
+        Box::pin(async move {
+            let plan = self.plan(Operation::Put);
+            let allowed = check_key(key).and_then(|()| self.lock().check_allowed(Operation::Put, key));
+            if allowed.is_ok() {
+                self.lock().schedule(&plan, vec![(key.to_owned(), Effect::Create(content.clone()))]);
+            }
+            wait_until(plan.arrival).await;
+            let result = allowed.and_then(|()| has_content(self.lock().content(key), &content));
+            plan.respond(result).await.map_err(|failure| failure.during(Operation::Put, URL, key))
         })
     }
 
@@ -368,14 +393,14 @@ impl ObjectStore for MemoryStore {
     fn delete<'a>(&'a self, keys: &'a [String]) -> StoreFuture<'a, ()> {
         self.write(Operation::Delete, keys.first().map_or("", String::as_str), move |_| {
             check_deletion(keys)?;
-            Ok(keys.iter().map(|key| (key.clone(), None)).collect())
+            Ok(keys.iter().map(|key| (key.clone(), Effect::Delete)).collect())
         })
     }
 
     fn copy<'a>(&'a self, _source: &'a StoreUrl, from: &'a str, to: &'a str) -> StoreFuture<'a, ()> {
         self.write(Operation::Copy, from, move |bucket| {
             check_key(to)?;
-            Ok(vec![(to.to_owned(), Some(bucket.content(from)?))])
+            Ok(vec![(to.to_owned(), Effect::Put(bucket.content(from)?))])
         })
     }
 }

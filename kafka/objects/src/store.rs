@@ -60,6 +60,14 @@ pub trait ObjectStore: Debug + Send + Sync + 'static {
     /// Stores the concatenation of `chunks` as one object, and replaces any object with this key.
     fn put<'a>(&'a self, key: &'a str, chunks: Vec<Bytes>) -> StoreFuture<'a, ()>;
 
+    /// Stores `content` unless an object with this key exists. Returns `false` if the key has other content, so of several
+    /// callers with different contents, only one gets `true`. An existing object with equal content gives `true`, because a
+    /// retry cannot tell it from its own first attempt.
+    ///
+    /// A late attempt may create the object again after its deletion. Some servers ignore the condition, so call
+    /// [`probe_conditional_writes`](crate::probe_conditional_writes) before relying on it.
+    fn create<'a>(&'a self, key: &'a str, content: Bytes) -> StoreFuture<'a, bool>;
+
     /// Reads exactly the bytes of a range, which must not be empty. Fails with [`StoreErrorKind::TooShort`] if the object
     /// ends before the range does.
     fn get_range<'a>(&'a self, key: &'a str, range: Range<u64>) -> StoreFuture<'a, Bytes>;
@@ -107,6 +115,22 @@ pub fn check_range(range: &Range<u64>) -> Result<usize, StoreFailure> {
     match range.end.checked_sub(range.start) {
         Some(length @ 1..=MAX_READ_BYTES) => Ok(length as usize),
         _ => Err(StoreErrorKind::InvalidRequest.because(format!("the range {range:?} is empty or too long"))),
+    }
+}
+
+/// Computes the result of [`ObjectStore::create`] for an adapter that has found the key taken. `existing` is a read of that
+/// object, limited to the length of `content`.
+///
+/// # Errors
+/// Fails if the read has failed.
+pub fn has_content(existing: Result<Bytes, StoreFailure>, content: &[u8]) -> Result<bool, StoreFailure> {
+    match existing {
+        Ok(existing) => Ok(existing == content),
+        Err(failure) if failure.kind == StoreErrorKind::TooLarge => Ok(false),
+        Err(failure) if failure.kind == StoreErrorKind::NotFound => {
+            Err(StoreErrorKind::Unavailable.because("the object was deleted while it was being created"))
+        }
+        Err(failure) => Err(failure),
     }
 }
 

@@ -12,7 +12,7 @@ use object_store::azure::MicrosoftAzureBuilder;
 use object_store::gcp::GoogleCloudStorageBuilder;
 use object_store::list::{PaginatedListOptions, PaginatedListStore};
 use object_store::path::Path;
-use object_store::{ClientOptions, CopyOptions, GetOptions, GetRange, PutOptions, PutPayload, RetryConfig};
+use object_store::{ClientOptions, CopyOptions, GetOptions, GetRange, PutMode, PutOptions, PutPayload, RetryConfig};
 use odradek_http::{HttpClient, Url, trusting};
 use odradek_objects::StoreErrorKind::{Denied, InvalidConfig, InvalidRequest, NotFound, Unavailable};
 use odradek_objects::{
@@ -103,16 +103,16 @@ impl Client {
         })
     }
 
-    pub(crate) async fn put(&self, key: &str, payload: PutPayload) -> Result<(), StoreFailure> {
-        let path = self.path(key)?;
+    pub(crate) async fn put(&self, key: &str, payload: PutPayload, mode: PutMode) -> Result<(), StoreFailure> {
+        let (path, plain) = (self.path(key)?, PutOptions::from(mode));
         let Some(basic) = self.basic_backend.as_deref().filter(|_| self.detects_checksum) else {
-            return self.put_with(&*self.backend, &path, payload, PutOptions::default()).await;
+            return self.put_with(&*self.backend, &path, payload, plain).await;
         };
         // This lets the transport report a server that accepts the CRC without verifying it.
-        let mut options = PutOptions::default();
+        let mut options = plain.clone();
         options.extensions.insert(Arc::clone(&self.missing));
         let preferred = self.put_with(&*self.backend, &path, payload.clone(), options);
-        let replacement = self.put_with(basic, &path, payload, PutOptions::default());
+        let replacement = self.put_with(basic, &path, payload, plain);
         self.missing.send_either(Feature::Crc, preferred, replacement).await
     }
 
@@ -455,7 +455,7 @@ mod tests {
         let variables = [("AWS_METADATA_ENDPOINT".to_owned(), "http://224.0.0.1".to_owned())].into();
         let client =
             Client::build(&config, &url, &Credentials { variables, authorities: None }, Arc::default()).unwrap();
-        let reason = client.put("a", PutPayload::default()).await.unwrap_err().reason;
+        let reason = client.put("a", PutPayload::default(), PutMode::Overwrite).await.unwrap_err().reason;
         assert!(reason.contains("workload identity") && reason.contains("224.0.0.1"), "{reason}");
         assert!(!reason.contains("through the proxy"), "{reason}");
     }

@@ -129,6 +129,12 @@ pub(crate) fn may_be_unsupported(failure: &StoreFailure) -> bool {
     failure.kind == StoreErrorKind::InvalidConfig && matches!(failure.status, Some(400 | 405 | 501))
 }
 
+/// Whether a failure from [`of_response`] has a status with which servers reject the creation of an existing object. Azure
+/// uses 409, which S3 sends if another write of the key is in progress.
+pub(crate) fn may_exist(failure: &StoreFailure) -> bool {
+    matches!(failure.status, Some(304 | 409 | 412))
+}
+
 /// Finds the transport's failure within an error of `object_store`. The library's own errors get the kind `otherwise`.
 pub(crate) fn of_library(error: &object_store::Error, otherwise: StoreErrorKind, secrets: &Secrets) -> StoreFailure {
     let outermost: &(dyn Error + 'static) = error;

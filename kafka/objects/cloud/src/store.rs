@@ -9,10 +9,11 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::FutureExt as _;
-use object_store::PutPayload;
+use object_store::{PutMode, PutPayload};
 use odradek_objects::StoreErrorKind::{InvalidConfig, Unavailable};
 use odradek_objects::{
-    ObjectInfo, ObjectStore, Operation, Page, StoreConfig, StoreFailure, StoreFuture, StoreUrl, with_default_timeout,
+    ObjectInfo, ObjectStore, Operation, Page, StoreConfig, StoreFailure, StoreFuture, StoreUrl, has_content,
+    with_default_timeout,
 };
 use tokio::sync::Mutex;
 use tokio::time::{Instant, sleep};
@@ -20,6 +21,7 @@ use tracing::info;
 
 use crate::client::{Client, Listed};
 use crate::credentials::Credentials;
+use crate::failure::may_exist;
 use crate::features::MissingFeatures;
 use crate::transport::Expected;
 
@@ -126,13 +128,31 @@ fn reload(
     Ok(client)
 }
 
+fn in_parts(chunks: &[Bytes]) -> PutPayload {
+    chunks.iter().flat_map(|chunk| chunk.chunks(UPLOAD_PART_BYTES).map(|part| chunk.slice_ref(part))).collect()
+}
+
 impl ObjectStore for CloudStore {
     fn put<'a>(&'a self, key: &'a str, chunks: Vec<Bytes>) -> StoreFuture<'a, ()> {
-        let parts = chunks.iter().flat_map(|chunk| chunk.chunks(UPLOAD_PART_BYTES).map(|part| chunk.slice_ref(part)));
-        let payload: PutPayload = parts.collect();
+        let payload = in_parts(&chunks);
         self.run(Operation::Put, key, move |client| {
             let payload = payload.clone();
-            async move { client.put(key, payload).await }
+            async move { client.put(key, payload, PutMode::Overwrite).await }
+        })
+    }
+
+    fn create<'a>(&'a self, key: &'a str, content: Bytes) -> StoreFuture<'a, bool> {
+        self.run(Operation::Put, key, move |client| {
+            let (payload, content) = (in_parts(std::slice::from_ref(&content)), content.clone());
+            async move {
+                match client.put(key, payload, PutMode::Create).await {
+                    // An earlier attempt, whose response was lost, may have created the object.
+                    Err(failure) if may_exist(&failure) => {
+                        has_content(client.get(key, Expected::Object { max_bytes: content.len() }).await, &content)
+                    }
+                    result => result.map(|()| true),
+                }
+            }
         })
     }
 

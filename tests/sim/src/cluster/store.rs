@@ -170,6 +170,10 @@ impl ObjectStore for StoreClient {
         observed(Some(sent), Operation::Put, key, Box::pin(limited))
     }
 
+    fn create<'a>(&'a self, key: &'a str, _content: Bytes) -> StoreFuture<'a, bool> {
+        panic!("a broker must not depend on conditional writes, which some stores lack, but it creates {key}")
+    }
+
     fn get_range<'a>(&'a self, key: &'a str, range: Range<u64>) -> StoreFuture<'a, Bytes> {
         let is_whole = self.reads.object(key).is_some_and(|content| range == (0..content.len() as u64));
         let sent = is_whole.then(|| StoreEvent::FooterReadSent(key.to_owned()));

@@ -184,6 +184,10 @@ impl ObjectStore for RecordingStore {
         self.forward(Operation::Put, key, None, self.memory.put(key, chunks))
     }
 
+    fn create<'a>(&'a self, key: &'a str, content: Bytes) -> StoreFuture<'a, bool> {
+        self.forward(Operation::Put, key, None, self.memory.create(key, content))
+    }
+
     fn get_range<'a>(&'a self, key: &'a str, range: Range<u64>) -> StoreFuture<'a, Bytes> {
         if self.denied_prefix.lock().as_deref().is_some_and(|prefix| key.starts_with(prefix)) {
             let client = self.memory.client();

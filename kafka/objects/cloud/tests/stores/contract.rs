@@ -3,10 +3,11 @@
 use std::fmt::Debug;
 
 use bytes::Bytes;
+use futures::future::join_all;
 use odradek_objects::StoreErrorKind::{InvalidConfig, InvalidRequest, NotFound, TooLarge, TooShort};
 use odradek_objects::{
     DirectoryStore, MAX_DELETE_KEYS, MAX_PAGE_ITEMS, MemoryStore, ObjectStore, StoreError, StoreErrorKind, StoreFaults,
-    StoreUrl,
+    StoreUrl, probe_conditional_writes,
 };
 
 /// Checks an empty store, and leaves it empty.
@@ -15,6 +16,7 @@ pub(crate) async fn check(store: &dyn ObjectStore, url: &StoreUrl) {
     reads_return_exactly_what_was_written(store).await;
     listings_are_sorted_and_complete(store).await;
     copies_are_independent_and_deletions_repeatable(store, url).await;
+    only_the_first_creation_succeeds(store).await;
     invalid_requests_are_rejected(store, url).await;
     store.delete(&keys(store, "", None, MAX_PAGE_ITEMS).await).await.unwrap();
     assert!(keys(store, "", None, MAX_PAGE_ITEMS).await.is_empty());
@@ -133,11 +135,27 @@ async fn copies_are_independent_and_deletions_repeatable(store: &dyn ObjectStore
     }
 }
 
+async fn only_the_first_creation_succeeds(store: &dyn ObjectStore) {
+    for (content, expected) in [("one", true), ("two", false), ("on", false), ("one more", false), ("one", true)] {
+        assert_eq!(store.create("create/a", content.into()).await.unwrap(), expected, "{content}");
+        assert_eq!(store.get("create/a", 10).await.unwrap(), "one");
+    }
+    store.delete(&["create/a".to_owned()]).await.unwrap();
+    let contents = ["0", "1", "2", "3"];
+    let results = join_all(contents.map(|content| store.create("create/a", content.into()))).await;
+    let winners: Vec<_> = contents.into_iter().zip(results).filter(|(_, result)| result.clone().unwrap()).collect();
+    assert_eq!(winners.len(), 1, "{winners:?}");
+    assert_eq!(store.get("create/a", 1).await.unwrap(), winners[0].0);
+    probe_conditional_writes(store, "create/probe").await.unwrap();
+    assert_eq!(keys(store, "create/", None, 10).await, ["create/a"]);
+}
+
 async fn invalid_requests_are_rejected(store: &dyn ObjectStore, url: &StoreUrl) {
     for key in
         ["", "/a", "a/", "a//b", "../a", "a/../b", ".uploads/a", "a?b", "a%2Fb", "a\nb", "a".repeat(256).as_str()]
     {
         assert_fails(store.put(key, chunks("a")).await, InvalidRequest, "key");
+        assert_fails(store.create(key, "a".into()).await, InvalidRequest, "key");
         assert_fails(store.get(key, 1).await, InvalidRequest, "key");
         assert_fails(store.copy(url, "read/a", key).await, InvalidRequest, "key");
         assert_fails(store.delete(&[key.to_owned()]).await, InvalidRequest, "key");

@@ -4,7 +4,7 @@ use futures::future::join_all;
 use odradek_harness::certificates::Ca;
 use odradek_harness::{TIMEOUT, eventually_async};
 use odradek_objects::StoreErrorKind::{Denied, InvalidConfig, NotFound, TooLarge, Unavailable};
-use odradek_objects::{ObjectStore as _, StoreConfig};
+use odradek_objects::{ObjectStore as _, StoreConfig, probe_conditional_writes};
 use odradek_objects_cloud::CloudStore;
 
 use crate::contract::{assert_fails, check_failure, chunks};
@@ -28,6 +28,13 @@ async fn only_the_store_can_report_a_missing_object() {
         check_failure(&other_server.store(scheme), InvalidConfig).await;
     }
     missing_object.store("gs").delete(&["a".to_owned()]).await.unwrap();
+}
+
+#[tokio::test]
+async fn the_probe_rejects_a_store_that_ignores_conditions() {
+    let server = ScriptedServer::start(|_| response(200, "etag: \"1\"\r\n", "")).await;
+    assert_fails(probe_conditional_writes(&server.store("gs"), "probe").await, InvalidConfig, "conditional writes");
+    assert!(server.requests().await[1].contains("x-goog-if-generation-match: 0\r\n"));
 }
 
 #[tokio::test]

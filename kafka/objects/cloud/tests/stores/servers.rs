@@ -91,7 +91,11 @@ async fn cut_and_rejected_requests_never_give_wrong_results() {
     proxy.set_faults(StoreProxyFaults { reject_per_mille: 100, cut_per_mille: 300, ..StoreProxyFaults::default() });
     for number in 1..=10_u8 {
         let (key, content) = (number.to_string(), Bytes::from(vec![number; 100_000]));
-        retry(|| store.put(&key, vec![content.clone()])).await;
+        if number % 2 == 0 {
+            retry(|| store.put(&key, vec![content.clone()])).await;
+        } else {
+            assert!(retry(|| store.create(&key, content.clone())).await);
+        }
         assert_eq!(retry(|| store.get(&key, 100_000)).await, content);
         assert_eq!(retry(|| store.get_range(&key, 1..100_000)).await, content.slice(1..));
         assert_eq!(retry(|| store.list("", None, 100)).await.items.len(), usize::from(number));
