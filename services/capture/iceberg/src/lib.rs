@@ -1,2 +1,29 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Reads and changes Apache Iceberg tables.
+//! Appends the records of a topic to an Apache Iceberg table exactly once, and maintains that table.
+//!
+//! Start with [`Table`]. `docs/protocol/tables.md` states the rules, and why they are safe.
+//!
+//! | part | modules |
+//! |---|---|
+//! | Iceberg's formats, in version 2 | `metadata`, `change`, `manifest`, `avro` |
+//! | ports and their adapters | `environment`, `storage`, `catalog`, `store_catalog`, `rest_catalog` |
+//! | the commit protocol | `position`, `file_name`, `table`, `draft`, `append` |
+//! | merging, expiry and deletion | `maintenance` |
+//!
+//! The crate starts no tasks, and gets the time and random numbers from its [`Environment`]. Any future may be dropped or paused
+//! at any point. It must not depend on Kafka's protocol.
+
+mod avro;
+mod change;
+mod error;
+mod manifest;
+mod metadata;
+mod storage;
+
+pub use change::{NewTable, Requirement, Update};
+pub use error::{Error, ErrorKind};
+pub use manifest::{
+    DataFile, Entry, Manifest, ManifestWriter, Status, encode_manifest_list, parse_manifest, parse_manifest_list,
+};
+pub use metadata::{MAIN_BRANCH, PartitionField, PartitionSpec, Reference, Snapshot, TableMetadata};
+pub use storage::{Storage, topic_directory};
