@@ -14,16 +14,24 @@
 //! at any point. It must not depend on Kafka's protocol.
 
 mod avro;
+mod catalog;
 mod change;
+mod environment;
 mod error;
 mod manifest;
 mod metadata;
+mod rest_catalog;
 mod storage;
+mod store_catalog;
 
+pub use catalog::Catalog;
 pub use change::{NewTable, Requirement, Update};
+pub use environment::{BoxFuture, Environment};
 pub use error::{Error, ErrorKind};
 pub use manifest::{
     DataFile, Entry, Manifest, ManifestWriter, Status, encode_manifest_list, parse_manifest, parse_manifest_list,
 };
 pub use metadata::{MAIN_BRANCH, PartitionField, PartitionSpec, Reference, Snapshot, TableMetadata};
+pub use rest_catalog::{RestCatalog, RestConfig, TokenSource};
 pub use storage::{Storage, topic_directory};
+pub use store_catalog::StoreCatalog;
