@@ -13,17 +13,24 @@
 //! The crate starts no tasks, and gets the time and random numbers from its [`Environment`]. Any future may be dropped or paused
 //! at any point. It must not depend on Kafka's protocol.
 
+mod append;
 mod avro;
 mod catalog;
 mod change;
+mod draft;
 mod environment;
 mod error;
+mod file_name;
 mod manifest;
 mod metadata;
+mod planted;
+mod position;
 mod rest_catalog;
 mod storage;
 mod store_catalog;
+mod table;
 
+pub use append::{Append, Outcome};
 pub use catalog::Catalog;
 pub use change::{NewTable, Requirement, Update};
 pub use environment::{BoxFuture, Environment};
@@ -32,6 +39,9 @@ pub use manifest::{
     DataFile, Entry, Manifest, ManifestWriter, Status, encode_manifest_list, parse_manifest, parse_manifest_list,
 };
 pub use metadata::{MAIN_BRANCH, PartitionField, PartitionSpec, Reference, Snapshot, TableMetadata};
+pub use planted::PlantedBug;
+pub use position::{LastRecord, PartitionPosition, Position};
 pub use rest_catalog::{RestCatalog, RestConfig, TokenSource};
 pub use storage::{Storage, topic_directory};
 pub use store_catalog::StoreCatalog;
+pub use table::{Limits, Table, TableConfig};

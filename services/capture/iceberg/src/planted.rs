@@ -1,0 +1,18 @@
+// SPDX-License-Identifier: Apache-2.0
+//! The bugs that tests plant in this crate, to prove that their checks find them. A release contains none of them.
+
+/// A bug in the commit protocol.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum PlantedBug {
+    /// Files are committed even if the table is not at the position at which they begin.
+    PositionNotCompared,
+    /// The position is taken only from the summaries of snapshots.
+    OnlySummary,
+    /// The position is taken only from the table's property.
+    OnlyProperty,
+    /// The files of a commit with an unknown outcome are deleted.
+    DeletionAfterTimeout,
+}
+
+/// The planted bug that is switched on, if any.
+pub(crate) type Planted = odradek_model::Planted<PlantedBug>;

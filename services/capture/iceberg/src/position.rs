@@ -1,0 +1,187 @@
+// SPDX-License-Identifier: Apache-2.0
+//! How far a table has read its topic, and how that is found after other programs have changed the table.
+//!
+//! See "The position" in `docs/protocol/tables.md`.
+use std::collections::BTreeMap;
+
+use odradek_model::TopicId;
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+
+use crate::error::Error;
+use crate::error::ErrorKind::Stopped;
+use crate::metadata::{Snapshot, TableMetadata};
+use crate::planted::{Planted, PlantedBug};
+
+/// The key of the [`Position`] in the summary of each of our snapshots.
+pub(crate) const POSITION_KEY: &str = "odradek.capture.position";
+/// The table property with the [`Checkpoint`].
+pub(crate) const CHECKPOINT_PROPERTY: &str = "odradek.capture.checkpoint";
+/// With this table property, a user declares that a snapshot is at the position of the checkpoint.
+const ACCEPTED_PROPERTY: &str = "odradek.capture.accepted-snapshot";
+
+/// The records of a topic that have been read.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub struct Position {
+    /// The topic to which the offsets belong.
+    #[serde(with = "topic_id")]
+    pub topic_id: TopicId,
+    /// A partition that is missing has not been read yet.
+    pub partitions: BTreeMap<i32, PartitionPosition>,
+}
+
+/// The records of one partition that have been read.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+#[serde(from = "Compact", into = "Compact")]
+pub struct PartitionPosition {
+    /// The first offset that has not been read.
+    pub next_offset: i64,
+    /// The leader epoch of the batch before `next_offset`, by which the leader detects a divergence.
+    pub leader_epoch: Option<i32>,
+    /// The last record that was read. Markers and aborted records may lie between it and `next_offset`.
+    pub last_record: Option<LastRecord>,
+}
+
+/// Recognises a record in a copy of its topic.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct LastRecord {
+    /// Its offset.
+    pub offset: i64,
+    /// A hash of its content.
+    pub hash: u64,
+}
+
+/// Each snapshot repeats all partitions, so they are stored without the names of their fields.
+type Compact = (i64, Option<i32>, Option<(i64, u64)>);
+
+impl From<Compact> for PartitionPosition {
+    fn from((next_offset, leader_epoch, last): Compact) -> Self {
+        Self { next_offset, leader_epoch, last_record: last.map(|(offset, hash)| LastRecord { offset, hash }) }
+    }
+}
+
+impl From<PartitionPosition> for Compact {
+    fn from(position: PartitionPosition) -> Self {
+        (position.next_offset, position.leader_epoch, position.last_record.map(|last| (last.offset, last.hash)))
+    }
+}
+
+mod topic_id {
+    use odradek_model::TopicId;
+    use serde::de::Error;
+    use serde::{Deserialize as _, Deserializer, Serializer};
+
+    pub(super) fn serialize<S: Serializer>(id: &TopicId, output: S) -> Result<S::Ok, S::Error> {
+        output.collect_str(&id.0)
+    }
+
+    pub(super) fn deserialize<'de, D: Deserializer<'de>>(input: D) -> Result<TopicId, D::Error> {
+        String::deserialize(input)?.parse().map(TopicId).map_err(D::Error::custom)
+    }
+}
+
+/// States that one snapshot is at a position. The statement stays true after that snapshot has expired or was rolled back.
+/// A new table has the default.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub(crate) struct Checkpoint {
+    /// The sequence number of our first snapshot. Older snapshots contain none of our rows.
+    first_sequence_number: Option<i64>,
+    snapshot_id: i64,
+    sequence_number: i64,
+    /// The rows in the snapshot's data files.
+    rows: i64,
+    position: Option<Position>,
+}
+
+fn parse<T: DeserializeOwned>(text: &str, key: &str, table: &TableMetadata) -> Result<T, Error> {
+    serde_json::from_str(text).map_err(|error| {
+        Stopped.because(format!(
+            "{key} of the table at {} is invalid: {error}; restore its previous value",
+            table.location
+        ))
+    })
+}
+
+pub(crate) fn encode(value: &impl Serialize) -> String {
+    serde_json::to_string(value).expect("all keys are strings or numbers")
+}
+
+impl Checkpoint {
+    /// If the property was removed, any snapshot may contain our rows.
+    pub(crate) fn of(table: &TableMetadata) -> Result<Self, Error> {
+        match table.properties.get(CHECKPOINT_PROPERTY) {
+            Some(text) => parse(text, CHECKPOINT_PROPERTY, table),
+            None => Ok(Self { first_sequence_number: Some(0), ..Self::default() }),
+        }
+    }
+
+    /// The checkpoint that replaces this one.
+    pub(crate) fn moved_to(&self, snapshot: &Snapshot, rows: i64, position: Option<&Position>) -> Self {
+        Self {
+            first_sequence_number: self.first_sequence_number.or(position.map(|_| snapshot.sequence_number)),
+            snapshot_id: snapshot.snapshot_id,
+            sequence_number: snapshot.sequence_number,
+            rows,
+            position: position.cloned(),
+        }
+    }
+
+    /// Whether [`Self::find_position`] would still succeed if all ancestors of the current snapshot expired.
+    pub(crate) fn covers(&self, current: &Snapshot, rows: i64, position: Option<&Position>) -> bool {
+        self.first_sequence_number.is_none()
+            || (self.position.as_ref() == position
+                && self.rows == rows
+                && self.sequence_number <= current.sequence_number)
+    }
+
+    /// The position of the table's current snapshot, whose data files have `rows` rows. It is `None` if that snapshot is not
+    /// derived from any of ours.
+    pub(crate) fn find_position(
+        &self,
+        table: &TableMetadata,
+        rows: i64,
+        planted: Planted,
+    ) -> Result<Option<Position>, Error> {
+        if planted.has(PlantedBug::OnlyProperty) {
+            return Ok(self.position.clone());
+        }
+        let accepted = table.properties.get(ACCEPTED_PROPERTY).and_then(|id| id.trim().parse::<i64>().ok());
+        let mut oldest = None;
+        for snapshot in table.ancestors(table.current_snapshot_id) {
+            if let Some(text) = snapshot.summary.get(POSITION_KEY) {
+                return parse(text, POSITION_KEY, table).map(Some);
+            }
+            if self.first_sequence_number.is_none_or(|first| snapshot.sequence_number < first) {
+                return Ok(None);
+            }
+            oldest = Some(snapshot);
+            if snapshot.snapshot_id == self.snapshot_id || Some(snapshot.snapshot_id) == accepted {
+                return Ok(self.position.clone());
+            }
+        }
+        let Some(oldest) = oldest.filter(|_| !planted.has(PlantedBug::OnlySummary)) else { return Ok(None) };
+        // A missing parent proves nothing, because pyiceberg removes the ids of expired parents.
+        let may_descend = self.sequence_number < oldest.sequence_number;
+        if oldest.parent_snapshot_id == Some(self.snapshot_id) || (may_descend && rows == self.rows) {
+            return Ok(self.position.clone());
+        }
+        if !table.properties.contains_key(CHECKPOINT_PROPERTY) {
+            return Err(Stopped.because(format!(
+                "the table at {} has lost its property {CHECKPOINT_PROPERTY} and the capture's snapshots; restore that \
+                 property from an older metadata file, or drop the table to read the topic again",
+                table.location
+            )));
+        }
+        let event = if may_descend { "has been rolled back or rewritten" } else { "has been rolled back" };
+        Err(Stopped.because(format!(
+            "the table at {} {event}, and the snapshots that show which records it contains have expired; it stores {rows} \
+             rows, and stored {} after the capture's last commit; to continue after that commit without restoring any rows, \
+             set the table property {ACCEPTED_PROPERTY} to {}; to read the topic again, drop the table",
+            table.location,
+            self.rows,
+            table.current_snapshot_id.unwrap_or_default(),
+        )))
+    }
+}
