@@ -21,6 +21,7 @@ mod draft;
 mod environment;
 mod error;
 mod file_name;
+mod maintenance;
 mod manifest;
 mod metadata;
 mod planted;
@@ -35,6 +36,7 @@ pub use catalog::Catalog;
 pub use change::{NewTable, Requirement, Update};
 pub use environment::{BoxFuture, Environment};
 pub use error::{Error, ErrorKind};
+pub use maintenance::{Maintained, Maintenance};
 pub use manifest::{
     DataFile, Entry, Manifest, ManifestWriter, Status, encode_manifest_list, parse_manifest, parse_manifest_list,
 };
