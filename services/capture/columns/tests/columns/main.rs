@@ -1,2 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The tests of this crate.
+//! Tests of the columns through their public API. Files are read back with the row reader of the crate `parquet`, which
+//! shares no code with the merge. The tests of `services/capture` read them with other programs.
+#![allow(clippy::unwrap_used, reason = "a panic fails the test")]
+
+mod random;
+mod samples;
+mod table;
