@@ -3,6 +3,11 @@
 //! shares no code with the merge. The tests of `services/capture` read them with other programs.
 #![allow(clippy::unwrap_used, reason = "a panic fails the test")]
 
+mod evolution;
+mod hostile;
+mod merge;
 mod random;
 mod samples;
+mod schema;
 mod table;
+mod types;
