@@ -157,6 +157,7 @@ mod tests {
         let odradek_records::Record { key, value, headers, .. } = records.iter().next().unwrap().unwrap();
         let record = mask.apply(ConsumedRecord {
             offset: 0,
+            leader_epoch: 0,
             timestamp: 0,
             key,
             value,

@@ -28,6 +28,7 @@ fn with_mask<T>(mask: &TopicMask, key: Option<&[u8]>, value: Option<&[u8]>, read
     let stored = records.iter().next().unwrap().unwrap();
     read(&mask.apply(ConsumedRecord {
         offset: i64::MAX,
+        leader_epoch: 0,
         timestamp: 7,
         key,
         value,

@@ -5,7 +5,7 @@ use std::ops::ControlFlow;
 use std::thread;
 
 use bytes::Bytes;
-use odradek_model::{Offset, Timestamp, TopicPartition};
+use odradek_model::{LeaderEpoch, Offset, Timestamp, TopicPartition};
 use odradek_records::{
     Batch, BatchError, BatchHeader, Batches, Compression, DecompressError, HEADER_BYTES, MAX_DECOMPRESSED_BYTES,
     RecordHeaders, decompress,
@@ -41,6 +41,8 @@ pub struct Fetched {
 pub struct ConsumedRecord<'a> {
     /// Offset of the record.
     pub offset: Offset,
+    /// Epoch of the leader that has appended it, or -1.
+    pub leader_epoch: LeaderEpoch,
     /// Its timestamp in milliseconds, or -1.
     pub timestamp: Timestamp,
     /// The key, or null.
@@ -76,6 +78,13 @@ impl Fetched {
         let header = Batch::parse(&self.batches).ok()?.header;
         let is_present = (header.base_offset..header.next_offset()).contains(&self.offset) && header.record_count > 0;
         (is_present && is_expected(&header)).then(|| AbortedBatches::new(&self.aborted).includes(&header))
+    }
+
+    /// The leader epoch of the last batch that begins before `offset`, which may be a marker or an aborted batch. A fetch at
+    /// `offset` sends it as `last_fetched_epoch`, so that the leader reports a divergence (KIP-595).
+    pub fn leader_epoch_before(&self, offset: Offset) -> Option<LeaderEpoch> {
+        let headers = Batches::new(&self.batches).map_while(|batch| Some(batch.ok()?.header));
+        headers.take_while(|header| header.base_offset < offset).last().map(|header| header.partition_leader_epoch)
     }
 
     /// Calls `read` with each record until it breaks or fails. Returns the offset behind the last record that was read,
@@ -151,8 +160,8 @@ impl Fetched {
                     }
                     let timestamp = header.record_timestamp(record.timestamp_delta);
                     let (key, value, headers) = (record.key, record.value, record.headers);
-                    let flow =
-                        read(ConsumedRecord { offset, timestamp, key, value, headers, received: self.received })?;
+                    let (leader_epoch, received) = (header.partition_leader_epoch, self.received);
+                    let flow = read(ConsumedRecord { offset, leader_epoch, timestamp, key, value, headers, received })?;
                     next = offset + 1;
                     if flow.is_break() {
                         return Ok((next, None));

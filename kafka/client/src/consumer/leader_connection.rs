@@ -77,7 +77,8 @@ impl LeaderConnection {
         Self::new(broker, address.to_owned(), connection, version)
     }
 
-    pub(crate) fn version(&self) -> i16 {
+    /// The version of its requests. A request must not set fields that this version lacks.
+    pub fn version(&self) -> i16 {
         self.header.version
     }
 
