@@ -3,6 +3,8 @@
 
 /// Characters of a reason that each row of a list of records may repeat.
 const MAX_BRIEF_CHARACTERS: usize = 200;
+/// Confluent's `error_code`.
+const SCHEMA_NOT_FOUND: i64 = 40403;
 
 /// Why a call to a registry failed. The text is for users, and has no secret.
 #[derive(Clone, Debug, thiserror::Error)]
@@ -34,6 +36,11 @@ impl Error {
     /// Whether the object, or the operation, does not exist.
     pub fn is_not_found(&self) -> bool {
         matches!(self, Self::Refused { status: 404, .. })
+    }
+
+    /// Whether the registry itself has said that it has no schema with the requested id.
+    pub fn is_unknown_id(&self) -> bool {
+        matches!(self, Self::Refused { status: 404, code: SCHEMA_NOT_FOUND, .. })
     }
 
     /// Whether requests for other objects would fail too.

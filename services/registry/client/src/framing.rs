@@ -13,15 +13,18 @@ pub fn subject_of(topic: &TopicName, part: RecordPart) -> String {
 }
 
 /// A key or a value that names a schema.
-pub(crate) struct Frame<'a> {
-    pub(crate) id: SchemaId,
+#[derive(Clone, Copy, Debug)]
+pub struct Frame<'a> {
+    /// The schema with which it was written.
+    pub id: SchemaId,
     /// Protobuf's message indexes, if they follow the id in a header.
     indexes: &'a [u8],
     data: &'a [u8],
 }
 
 impl<'a> Frame<'a> {
-    pub(crate) fn find(record: &ConsumedRecord<'a>, part: RecordPart) -> Option<Self> {
+    /// `None` if this part of the record is null, or if neither its first bytes nor a header name a schema.
+    pub fn find(record: &ConsumedRecord<'a>, part: RecordPart) -> Option<Self> {
         let bytes = if part == RecordPart::Key { record.key } else { record.value }?;
         let header = record.headers.iter().filter(|header| header.key == part.header()).last();
         if let Some((id, indexes)) = header.and_then(|header| SchemaId::split(header.value?)) {
@@ -33,7 +36,7 @@ impl<'a> Frame<'a> {
     }
 
     /// The input of `Schema::decode`.
-    pub(crate) fn payload(&self) -> Cow<'_, [u8]> {
+    pub fn payload(&self) -> Cow<'_, [u8]> {
         if self.indexes.is_empty() { self.data.into() } else { [self.indexes, self.data].concat().into() }
     }
 }

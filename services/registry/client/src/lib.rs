@@ -26,7 +26,7 @@ pub use connection::{Login, MAX_RESPONSE_BYTES, Registry};
 pub use decoder::TopicDecoder;
 pub use encoder::{Encoder, SchemaChoice};
 pub use error::Error;
-pub use framing::subject_of;
+pub use framing::{Frame, subject_of};
 pub use import::{ImportReport, Snapshot};
 pub use loader::Loader;
 pub use reasons::{Reasons, explain_refusal};

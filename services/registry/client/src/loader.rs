@@ -86,6 +86,21 @@ impl Loader {
         self.parse(registry, registry.locate(subject, id).await?).await
     }
 
+    /// Loads the schema that a record names, without the cache. `subject` is the subject of the record's topic. Also returns
+    /// the estimated memory of the schema, in bytes.
+    ///
+    /// # Errors
+    /// Fails if the registry is late, unavailable or rejects a request, and if the schema is invalid or too large.
+    /// [`Error::is_unknown_id`] tells whether the schema does not exist.
+    pub async fn load_for_record(
+        &self,
+        registry: &Registry,
+        subject: &str,
+        id: SchemaId,
+    ) -> Result<(Schema, usize), Error> {
+        in_time(self.load(registry, subject, id)).await
+    }
+
     /// Parses on a thread that may block. Also returns the estimated memory of the schema, in bytes.
     pub(crate) async fn parse(&self, registry: &Registry, located: Located) -> Result<(Schema, usize), Error> {
         let Located { subject, definition } = located;
