@@ -1,2 +1,34 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Writes the records of topics to tables, exactly once.
+//! The capture: a client of a cluster that writes each committed record of a topic exactly once to an Iceberg table or
+//! to plain files. `docs/protocol/tables.md` states the rules.
+//!
+//! Start reading at [`Writer`], which keeps one table up to date. It reaches the world only through ports: a [`Source`] of
+//! records, a [`SchemaLookup`], an object store, a catalog, and an [`Environment`] with time and random numbers. It spawns
+//! no tasks, so a simulation can run it. [`Capture`] connects the writers of all tables to the real adapters, and serves
+//! their status and metrics.
+//!
+//! This crate must not depend on a command line, on a broker, or on the adapter of a store.
+
+mod buffers;
+mod decoder;
+mod errors;
+mod memory;
+mod options;
+mod planted;
+mod ports;
+mod resume;
+mod session;
+mod sink;
+mod status;
+mod writer;
+
+pub use memory::Memory;
+pub use odradek_capture_iceberg::{
+    BoxFuture, Catalog, Environment, Error, ErrorKind, Maintenance, Position, RestConfig, Storage, TokenSource,
+    topic_directory,
+};
+pub use options::{BadRecordPolicy, Destination, FileFormat, Limits, Restart, RestartFrom, TableOptions, ValueFormat};
+pub use planted::PlantedBug;
+pub use ports::{Cursor, Fetch, Lookup, PartitionRead, Ports, SchemaLookup, Source, Topic};
+pub use status::{State, Status, TableStatus};
+pub use writer::Writer;

@@ -36,7 +36,7 @@ impl<'a> Frame<'a> {
     }
 
     /// The input of `Schema::decode`.
-    pub fn payload(&self) -> Cow<'_, [u8]> {
+    pub fn payload(&self) -> Cow<'a, [u8]> {
         if self.indexes.is_empty() { self.data.into() } else { [self.indexes, self.data].concat().into() }
     }
 }

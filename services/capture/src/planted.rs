@@ -1,0 +1,18 @@
+// SPDX-License-Identifier: Apache-2.0
+//! The bugs that tests plant in this crate, to prove that their checks find them. A release contains none of them.
+
+/// A bug in the writer of a table.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum PlantedBug {
+    /// The writer reads with `read_uncommitted`, and so writes aborted records.
+    AbortedRecordsRead,
+    /// A lookup that has failed counts as proof that the schema does not exist.
+    FailedLookupIsBadRecord,
+    /// The files of a claim are published without the check that it is the newest claim.
+    ClaimNotChecked,
+    /// A writer continues behind the newest claim without publishing its files.
+    ClaimNotCompleted,
+}
+
+/// The planted bug that is switched on, if any.
+pub(crate) type Planted = odradek_model::Planted<PlantedBug>;

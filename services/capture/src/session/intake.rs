@@ -1,0 +1,137 @@
+// SPDX-License-Identifier: Apache-2.0
+//! Turns the batches of a response into buffered rows, without I/O. It stops before a record for which I/O is needed first.
+
+use std::ops::ControlFlow;
+
+use odradek_capture_columns::{BadRecord, Columns, Record};
+use odradek_capture_iceberg::{LastRecord, PartitionPosition};
+use odradek_client::{ConsumedRecord, Fetched};
+use odradek_records::SchemaId;
+
+use super::events::Events;
+use crate::buffers::Buffers;
+use crate::decoder::{Decision, Decoder, MAX_LOOKUPS, Wanted};
+use crate::options::{BadRecordPolicy, TableOptions};
+use crate::resume::hash;
+
+/// What has to happen before the next record.
+pub(super) enum Need {
+    /// Its schema must be looked up.
+    Schema,
+    /// The table must get these columns.
+    Columns(Box<Columns>),
+    /// The largest buffer must be written.
+    Memory,
+    /// All buffers are in use for other days or hours.
+    Buffer,
+    /// The table must stop, for this reason.
+    Stop(String),
+}
+
+impl From<odradek_client::Error> for Need {
+    fn from(error: odradek_client::Error) -> Self {
+        Self::Stop(error.to_string())
+    }
+}
+
+pub(super) struct Intake<'a> {
+    pub(super) options: &'a TableOptions,
+    pub(super) buffer_bytes: usize,
+    pub(super) columns: &'a Columns,
+    pub(super) decoder: &'a mut Decoder,
+    pub(super) buffers: &'a mut Buffers,
+    pub(super) events: &'a mut Events,
+    /// Always directly behind the rows in the buffers.
+    pub(super) position: &'a mut PartitionPosition,
+}
+
+impl Intake<'_> {
+    /// Reads from the position on, which `fetched` must contain.
+    pub(super) fn absorb(&mut self, fetched: &mut Fetched) -> Result<(), Need> {
+        fetched.offset = self.position.next_offset;
+        let next = fetched.for_each(|record| {
+            self.append(fetched.partition.partition, &record)?;
+            *self.position = PartitionPosition {
+                next_offset: record.offset + 1,
+                leader_epoch: Some(record.leader_epoch).filter(|epoch| *epoch >= 0),
+                last_record: Some(LastRecord { offset: record.offset, hash: hash(&record) }),
+            };
+            Ok::<_, Need>(ControlFlow::Continue(()))
+        })?;
+        // Markers and aborted batches move the position too.
+        if next > self.position.next_offset {
+            self.position.next_offset = next;
+            self.position.leader_epoch = fetched.leader_epoch_before(next).filter(|epoch| *epoch >= 0);
+        }
+        Ok(())
+    }
+
+    fn append(&mut self, partition: i32, record: &ConsumedRecord<'_>) -> Result<(), Need> {
+        let period = self.buffers.period_of(record.timestamp);
+        if self.buffers.is_full(self.buffer_bytes) {
+            return Err(Need::Memory);
+        }
+        if self.buffers.lacks_buffer(period, self.options.limits.open_buffers) {
+            return Err(Need::Buffer);
+        }
+        let headers: Vec<_> = record.headers.iter().map(|header| (header.key, header.value)).collect();
+        let row = Record {
+            partition,
+            offset: record.offset,
+            leader_epoch: Some(record.leader_epoch).filter(|epoch| *epoch >= 0),
+            timestamp_ms: record.timestamp,
+            key: record.key,
+            headers: &headers,
+            schema_id: match self.decoder.frame(record).map(|frame| frame.id) {
+                Some(SchemaId::Number(id)) => Some(id),
+                Some(SchemaId::Guid(_)) | None => None,
+            },
+            value: record.value,
+        };
+        let outcome = match self.decoder.decide(partition, record, self.columns) {
+            Decision::LookUp => return Err(Need::Schema),
+            Decision::Widen(wider) => return Err(Need::Columns(wider)),
+            Decision::Bad(reason) => Err(reason),
+            Decision::Tombstone => {
+                self.buffers.append(period, self.columns, |rows| rows.append_tombstone(&row));
+                Ok(())
+            }
+            Decision::Decode(plan, payload) => {
+                self.buffers.append(period, self.columns, |rows| rows.append(&row, plan, &payload))
+            }
+        };
+        let Err(BadRecord(reason)) = outcome else { return Ok(()) };
+        let description = format!("partition {partition}, offset {}: {reason}", record.offset);
+        match self.options.on_bad_record {
+            BadRecordPolicy::Keep => self.buffers.append(period, self.columns, |rows| rows.append_bad(&row, &reason)),
+            BadRecordPolicy::Skip => {}
+            BadRecordPolicy::Stop => {
+                return Err(Need::Stop(format!(
+                    "bad record at {description}; to continue behind it, pass --on-bad-record=keep or --on-bad-record=skip"
+                )));
+            }
+        }
+        self.events.bad_records += 1;
+        self.events.last_bad_record = Some(description);
+        Ok(())
+    }
+
+    /// After [`Need::Schema`]: adds the ids that the remaining records need.
+    pub(super) fn collect_ids(&self, fetched: &mut Fetched, wanted: &mut Wanted) {
+        fetched.offset = self.position.next_offset;
+        let mut is_first = true;
+        // A damaged batch is reported when the position has reached it.
+        _ = fetched.for_each(|record| {
+            let id = self.decoder.frame(&record).map(|frame| frame.id);
+            if let Some(id) = id.filter(|id| self.decoder.needs_lookup(*id, fetched.partition.partition, record.offset))
+            {
+                if std::mem::take(&mut is_first) { &mut wanted.first } else { &mut wanted.later }.insert(id);
+            }
+            Ok::<_, Need>(if wanted.later.len() < MAX_LOOKUPS {
+                ControlFlow::Continue(())
+            } else {
+                ControlFlow::Break(())
+            })
+        });
+    }
+}
