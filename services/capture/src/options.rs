@@ -134,4 +134,11 @@ pub enum Destination {
         /// Whether the writers maintain their tables.
         maintenance: Maintenance,
     },
+    /// One directory of files for each topic, by date and hour.
+    Files {
+        /// The store, which must honour conditional writes.
+        storage: Storage,
+        /// The format of the files.
+        format: FileFormat,
+    },
 }

@@ -2,6 +2,7 @@
 //! What Iceberg tables and plain files have in common for a writer: files that become visible together with a position.
 
 mod iceberg;
+mod plain_files;
 mod port;
 
 use std::sync::Arc;
@@ -17,11 +18,14 @@ pub(crate) async fn open(
     destination: &Destination,
     options: &TableOptions,
     environment: Arc<dyn Environment>,
-    _planted: Planted,
+    planted: Planted,
 ) -> Result<Box<dyn Sink>, Error> {
     Ok(match destination.clone() {
         Destination::Iceberg { storage, catalog, maintenance } => {
             Box::new(iceberg::IcebergSink::open(storage, catalog, maintenance, options, environment).await?)
+        }
+        Destination::Files { storage, format } => {
+            Box::new(plain_files::PlainFiles::open(storage, format, options, environment, planted).await?)
         }
     })
 }
