@@ -12,14 +12,19 @@
 mod buffers;
 mod decoder;
 mod errors;
+mod kafka_source;
 mod memory;
+mod metrics;
 mod options;
 mod planted;
 mod ports;
+mod registry_lookup;
 mod resume;
+mod service;
 mod session;
 mod sink;
 mod status;
+mod system;
 mod writer;
 
 pub use memory::Memory;
@@ -30,5 +35,6 @@ pub use odradek_capture_iceberg::{
 pub use options::{BadRecordPolicy, Destination, FileFormat, Limits, Restart, RestartFrom, TableOptions, ValueFormat};
 pub use planted::PlantedBug;
 pub use ports::{Cursor, Fetch, Lookup, PartitionRead, Ports, SchemaLookup, Source, Topic};
+pub use service::{Capture, Options, Output};
 pub use status::{State, Status, TableStatus};
 pub use writer::Writer;

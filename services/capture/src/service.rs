@@ -1,0 +1,215 @@
+// SPDX-License-Identifier: Apache-2.0
+//! Runs the writers of all tables with the real adapters, and serves their status.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::Router;
+use axum::http::{HeaderMap, header};
+use axum::response::{IntoResponse as _, Response};
+use axum::routing::get;
+use odradek_capture_iceberg::{
+    Catalog, Environment as _, Error, Maintenance, RestCatalog, RestConfig, Storage, StoreCatalog,
+};
+use odradek_client::{ClientConfig, RecordMemory};
+use odradek_objects::probe_conditional_writes;
+use odradek_records::RecordPart;
+use odradek_registry_client::{Loader, Registry, subject_of};
+use odradek_service::{Endpoints, Guard, Server, Service, Settings, StartError};
+use tokio::sync::watch;
+use tokio::task::JoinSet;
+use tokio_util::sync::CancellationToken;
+
+use crate::errors::stopped;
+use crate::kafka_source::KafkaSource;
+use crate::memory::Memory;
+use crate::metrics;
+use crate::options::{Destination, FileFormat, TableOptions, ValueFormat};
+use crate::ports::{Ports, Source as _};
+use crate::registry_lookup::RegistryLookup;
+use crate::status::{State, Status, TableStatus};
+use crate::system::System;
+use crate::writer::Writer;
+
+/// Writers decode and compress on these threads. With two, one expensive batch does not delay all other tables; each further
+/// one can hold a decompressed batch and an encoded file.
+const THREADS: std::ops::RangeInclusive<usize> = 2..=4;
+/// Connections to the status page, which only people and scripts read.
+const MAX_CONNECTIONS: usize = 64;
+/// The time for the last commits. Kubernetes kills a pod after 30 s.
+const STOP_TIMEOUT: Duration = Duration::from_secs(20);
+
+/// What a capture writes.
+pub enum Output {
+    /// One Iceberg table for each topic.
+    Iceberg {
+        /// Without a catalog, the store has the tables' metadata.
+        catalog: Option<RestConfig>,
+        /// Whether the capture maintains its tables.
+        maintenance: Maintenance,
+    },
+    /// Plain files by date and hour.
+    Files(FileFormat),
+}
+
+/// The settings of a capture.
+pub struct Options {
+    /// The brokers and the account. A new value applies to new connections.
+    pub cluster: watch::Receiver<ClientConfig>,
+    /// The schema registry, if one is known.
+    pub registry: Option<watch::Receiver<Registry>>,
+    /// The store of all tables.
+    pub storage: Storage,
+    /// What is written to it.
+    pub output: Output,
+    /// The tables, each for another topic.
+    pub tables: Vec<TableOptions>,
+    /// The consumer group that shows the lag. The capture never reads its offsets.
+    pub group: String,
+}
+
+/// A capture that has not started yet.
+pub struct Capture {
+    cluster: watch::Receiver<ClientConfig>,
+    registry: Option<watch::Receiver<Registry>>,
+    storage: Storage,
+    destination: Destination,
+    has_rest_catalog: bool,
+    tables: Vec<TableOptions>,
+    group: String,
+    /// Shared by the sources of all tables.
+    responses: RecordMemory,
+    /// Shared by all tables, so that only one large schema is parsed at a time.
+    loader: Loader,
+}
+
+impl Capture {
+    /// Does no I/O.
+    ///
+    /// # Errors
+    /// Fails if the settings of the catalog are invalid.
+    pub fn new(options: Options) -> Result<Self, Error> {
+        let Options { cluster, registry, storage, output, tables, group } = options;
+        let has_rest_catalog = matches!(output, Output::Iceberg { catalog: Some(_), .. });
+        let destination = match output {
+            Output::Files(format) => Destination::Files { storage: storage.clone(), format },
+            Output::Iceberg { catalog, maintenance } => {
+                let catalog: Arc<dyn Catalog> = match catalog {
+                    Some(config) => Arc::new(RestCatalog::new(config)?),
+                    None => Arc::new(StoreCatalog::new(storage.clone(), Arc::new(System))),
+                };
+                Destination::Iceberg { storage: storage.clone(), catalog, maintenance }
+            }
+        };
+        let (responses, loader) = (RecordMemory::default(), Loader::default());
+        Ok(Self { cluster, registry, storage, destination, has_rest_catalog, tables, group, responses, loader })
+    }
+
+    fn source(&self, table: &TableOptions) -> KafkaSource {
+        KafkaSource::new(table.topic.clone(), self.cluster.clone(), self.group.clone(), self.responses.clone())
+    }
+
+    fn lookup(&self, table: &TableOptions) -> RegistryLookup {
+        let subject = subject_of(&table.topic, RecordPart::Value);
+        RegistryLookup { registry: self.registry.clone(), loader: self.loader.clone(), subject }
+    }
+
+    /// Finds wrong settings of the cluster, the registry and the catalog. Writes nothing.
+    ///
+    /// # Errors
+    /// Fails if one of them is unavailable or rejects the login, or if none of the topics can be read.
+    pub async fn check_services(&self) -> Result<(), Error> {
+        let mut outcome = Ok(());
+        for table in &self.tables {
+            let described = self.source(table).describe().await.map(drop);
+            if described.is_ok() {
+                outcome = described;
+                break;
+            }
+            outcome = outcome.and(described);
+        }
+        outcome?;
+        if let Some(table) = self.tables.iter().find(|table| table.value == ValueFormat::Registry) {
+            self.lookup(table).probe().await?;
+        }
+        if let (Destination::Iceberg { catalog, .. }, true) = (&self.destination, self.has_rest_catalog) {
+            // It is none of our tables, so that a damaged table cannot keep the others from starting.
+            catalog.load("odradek_probe").await?;
+        }
+        Ok(())
+    }
+
+    /// Writes and deletes one object.
+    async fn check_store(&self) -> Result<(), Error> {
+        let (store, key) = (&*self.storage.store, format!("_probe-{:016x}", System.random()));
+        if !self.has_rest_catalog {
+            return Ok(probe_conditional_writes(store, &key).await?);
+        }
+        store.put(&key, vec!["probe".into()]).await?;
+        Ok(store.delete(&[key]).await?)
+    }
+
+    /// Probes the store, and starts the writers on threads of their own. The stop of the server commits what they have read.
+    /// `GET /status` on the sockets of `endpoints` returns the same statuses as this call.
+    ///
+    /// # Errors
+    /// Fails if the store cannot be written, if it ignores conditional writes although exactly-once depends on them, or if no
+    /// thread can be started.
+    pub async fn start(self, endpoints: Endpoints) -> Result<(Server, Vec<Status>), Error> {
+        self.check_store().await?;
+        let memory = Memory::default();
+        let writer = |table: &TableOptions| {
+            let (source, schemas) = (Box::new(self.source(table)), Box::new(self.lookup(table)));
+            let ports = Ports { source, schemas, environment: Arc::new(System) };
+            Writer::new(table.clone(), self.destination.clone(), ports, memory.clone())
+        };
+        let writers: Vec<Writer> = self.tables.iter().map(writer).collect();
+        let tables: Vec<Status> = writers.iter().map(Writer::status).collect();
+        let cores = std::thread::available_parallelism().map_or(1, usize::from);
+        let threads = cores.clamp(*THREADS.start(), *THREADS.end());
+        let settings =
+            Settings { name: "capture", threads, max_connections: MAX_CONNECTIONS, stop_timeout: STOP_TIMEOUT };
+        let (guard, shown, probed) = (Guard::new(&endpoints, Vec::new()), tables.clone(), tables.clone());
+        let metrics = metrics::registry(tables.clone(), memory);
+        let server = Server::start(settings, endpoints, move |stop| {
+            let tasks: JoinSet<()> = writers.into_iter().map(|writer| supervise(writer, stop.clone())).collect();
+            let status = move |headers: HeaderMap| std::future::ready(show_status(&guard, &headers, &shown));
+            Service {
+                readiness: Box::new(move || readiness(&probed)),
+                metrics,
+                shutdown: Box::pin(async move { drop(tasks.join_all().await) }),
+                ..Service::new(Router::new().route("/status", get(status)))
+            }
+        });
+        Ok((server.map_err(|error: StartError| stopped(error.to_string()))?, tables))
+    }
+}
+
+/// A panic stops only its own table, and shows in the status.
+async fn supervise(writer: Writer, stop: CancellationToken) {
+    let status = writer.status();
+    if let Err(error) = tokio::spawn(writer.run(stop)).await
+        && error.is_panic()
+    {
+        status.set_problem(Some(&stopped(format!("the writer has crashed ({error}); please report this bug"))));
+    }
+}
+
+fn show_status(guard: &Guard, headers: &HeaderMap, tables: &[Status]) -> Response {
+    if let Err(refusal) = guard.admit_anonymous(headers) {
+        return (refusal.status, "use localhost, and send the request from a program or the address bar\n")
+            .into_response();
+    }
+    let tables: Vec<TableStatus> = tables.iter().map(Status::get).collect();
+    ([(header::CONTENT_TYPE, "application/json")], format!("{:#}\n", serde_json::json!({"tables": tables})))
+        .into_response()
+}
+
+/// The reason of a stop may quote a record, and a probe needs no login, so only the topic is named.
+fn readiness(tables: &[Status]) -> Result<(), String> {
+    tables.iter().map(Status::get).try_for_each(|table| match table.state {
+        State::Starting => Err(format!("the table of {} is starting", table.topic)),
+        State::Stopped => Err(format!("the table of {} has stopped", table.topic)),
+        State::Running | State::Waiting => Ok(()),
+    })
+}
