@@ -14,7 +14,7 @@ use crate::kafka_column::KafkaIds;
 use crate::mapping::{MAPPING_PROPERTY, Mapping};
 use crate::names::Names;
 use crate::plan::{Decoder, Plan, Source, Target};
-use crate::schema::{Field, KAFKA_COLUMN, Nested, PARTITION_FIELD, Primitive, TableSchema, Type};
+use crate::schema::{Field, KAFKA_COLUMN, Nested, PARTITION_FIELD, Primitive, TableSchema, Type, with_descendants};
 
 /// The columns of primitive types on all levels of a table, including those of `_kafka`. Each takes some work for every
 /// row, and some hundred bytes in every file.
@@ -204,24 +204,22 @@ impl Binder {
                 columns.len() - 1
             };
             let column = &mut columns[position];
-            self.bind(&field.shape, Target { column: column.id, parent }, &mut column.field_type);
+            self.bind(&field.shape, column.id, parent, &mut column.field_type);
         }
     }
 
     /// The shape must fit the type.
-    fn bind(&mut self, shape: &Shape, target: Target, column_type: &mut Type) {
-        self.targets[shape.id] = Some(target);
-        let child = |column: i32| Target { column, parent: Some(shape.id) };
-        match (&shape.kind, column_type) {
+    fn bind(&mut self, shape: &Shape, column: i32, parent: Option<usize>, column_type: &mut Type) {
+        match (&shape.kind, &mut *column_type) {
             (ShapeKind::Record(fields), Type::Nested(Nested::Struct { fields: columns })) => {
                 self.bind_fields(fields, columns, Some(shape.id));
             }
             (ShapeKind::List(item), Type::Nested(Nested::List { element_id, element, .. })) => {
-                self.bind(item, child(*element_id), element);
+                self.bind(item, *element_id, Some(shape.id), element);
             }
             (ShapeKind::Map(keys, values), Type::Nested(Nested::Map { key_id, key, value_id, value, .. })) => {
-                self.bind(keys, child(*key_id), key);
-                self.bind(values, child(*value_id), value);
+                self.bind(keys, *key_id, Some(shape.id), key);
+                self.bind(values, *value_id, Some(shape.id), value);
             }
             (_, Type::Primitive(current)) => {
                 if let Some(needed) = primitive(shape).filter(|needed| current.promotes_to(needed)) {
@@ -230,6 +228,8 @@ impl Binder {
             }
             _ => unreachable!("the shape fits the type"),
         }
+        let width = with_descendants(vec![(column, column_type)]).len() - 1;
+        self.targets[shape.id] = Some(Target { column, parent, width });
     }
 
     /// The type of a new column. Its structs are empty until their fields are bound.

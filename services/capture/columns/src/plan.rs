@@ -39,6 +39,8 @@ pub(crate) struct Target {
     pub(crate) column: i32,
     /// The id of the enclosing shape, unless the column is at the top level.
     pub(crate) parent: Option<usize>,
+    /// The columns within this one, on all levels. The table may have more of them than the shape.
+    pub(crate) width: usize,
 }
 
 #[derive(Debug)]

@@ -2,7 +2,7 @@
 //! A buffer of decoded records, which becomes one file.
 
 use bytes::Bytes;
-use odradek_registry_formats::Coverage;
+use odradek_registry_formats::{Coverage, Value};
 
 use crate::error::{BadRecord, Error};
 use crate::evolution::Columns;
@@ -12,6 +12,13 @@ use crate::parquet_file::{self, ParquetFile};
 use crate::plan::{Plan, Target};
 use crate::values::Values;
 
+/// A cell is the place of an item of a list or map in one of its columns. Even a null takes this much while it is encoded.
+const CELL_BYTES: usize = 4;
+
+/// The cells of one record: 64 MB, like a default `Budget`. That budget only knows the record's own schema, so a few
+/// bytes with a narrow schema could otherwise fill billions of cells of a wide table.
+const MAX_RECORD_CELLS: usize = 16_000_000;
+
 /// The rows of one future file of a table. They may come from records of different schemas, and the table may get
 /// wider between them.
 ///
@@ -20,6 +27,7 @@ use crate::values::Values;
 pub struct Rows {
     values: Values,
     count: u32,
+    cells: usize,
     kafka_ids: KafkaIds,
     /// While a record is decoded: by the id of each struct, list and map shape, the slot of its next parts.
     slots: Vec<u32>,
@@ -28,7 +36,7 @@ pub struct Rows {
 impl Rows {
     /// An empty buffer for this table and its wider versions.
     pub fn new(columns: &Columns) -> Self {
-        Self { values: Values::default(), count: 0, kafka_ids: columns.kafka_ids, slots: Vec::new() }
+        Self { values: Values::default(), count: 0, cells: 0, kafka_ids: columns.kafka_ids, slots: Vec::new() }
     }
 
     /// Adds a row with the fields of `payload`, which is the record's value without the schema id.
@@ -40,20 +48,26 @@ impl Rows {
     pub fn append(&mut self, record: &Record<'_>, plan: &Plan, payload: &[u8]) -> Result<(), BadRecord> {
         let Self { values, count: row, slots, .. } = self;
         slots.resize(plan.targets.len(), 0);
-        let decoded = plan.decoder.read(payload, &mut |shape, value| {
-            if let Some(Target { column, parent }) = plan.targets[shape] {
+        let mut cells = 0;
+        let mut decoded = plan.decoder.read(payload, &mut |shape, value| {
+            if let Some(Target { column, parent, width }) = plan.targets[shape] {
+                cells += if matches!(value, Value::Item) { width } else { 0 };
                 slots[shape] = values.push(column, parent.map_or(*row, |parent| slots[parent]), value);
             }
         });
+        if cells > MAX_RECORD_CELLS {
+            decoded = Err(odradek_registry_formats::Error::TooComplex.into());
+        }
         if decoded.is_err() {
             // A shape comes after its parent, whose remaining slots are therefore known.
             for (shape, target) in plan.targets.iter().enumerate() {
-                if let Some(Target { column, parent }) = *target {
+                if let Some(Target { column, parent, .. }) = *target {
                     slots[shape] = values.truncate(column, parent.map_or(*row, |parent| slots[parent]));
                 }
             }
         }
         let is_partial = decoded? == Coverage::Partial;
+        self.cells += cells;
         self.finish_row(record, None, is_partial.then(|| record.value.unwrap_or(payload)));
         Ok(())
     }
@@ -83,9 +97,10 @@ impl Rows {
         self.count == 0
     }
 
-    /// The bytes that the buffer has allocated. The call takes constant time.
+    /// The bytes that the buffer has allocated, and those that encoding needs for its lists and maps. The call takes
+    /// constant time.
     pub fn memory(&self) -> usize {
-        self.values.memory() + size_of::<u32>() * self.slots.capacity()
+        self.values.memory() + CELL_BYTES * self.cells + size_of::<u32>() * self.slots.capacity()
     }
 
     /// Encodes the rows as a Parquet file. Columns that another program has dropped meanwhile are left out.

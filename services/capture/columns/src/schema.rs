@@ -161,23 +161,27 @@ impl TableSchema {
 
     /// The ids and types of the columns on all levels.
     pub(crate) fn all_columns(&self) -> Vec<(i32, &Type)> {
-        let mut all: Vec<_> = self.fields.iter().map(|field| (field.id, &field.field_type)).collect();
-        let mut next = 0;
-        while let Some(&(_, column_type)) = all.get(next) {
-            match column_type {
-                Type::Primitive(_) => {}
-                Type::Nested(Nested::Struct { fields }) => {
-                    all.extend(fields.iter().map(|field| (field.id, &field.field_type)));
-                }
-                Type::Nested(Nested::List { element_id, element, .. }) => all.push((*element_id, element)),
-                Type::Nested(Nested::Map { key_id, key, value_id, value, .. }) => {
-                    all.extend([(*key_id, &**key), (*value_id, &**value)]);
-                }
-            }
-            next += 1;
-        }
-        all
+        with_descendants(self.fields.iter().map(|field| (field.id, &field.field_type)).collect())
     }
+}
+
+/// Adds the ids and types of all columns within these.
+pub(crate) fn with_descendants(mut all: Vec<(i32, &Type)>) -> Vec<(i32, &Type)> {
+    let mut next = 0;
+    while let Some(&(_, column_type)) = all.get(next) {
+        match column_type {
+            Type::Primitive(_) => {}
+            Type::Nested(Nested::Struct { fields }) => {
+                all.extend(fields.iter().map(|field| (field.id, &field.field_type)));
+            }
+            Type::Nested(Nested::List { element_id, element, .. }) => all.push((*element_id, element)),
+            Type::Nested(Nested::Map { key_id, key, value_id, value, .. }) => {
+                all.extend([(*key_id, &**key), (*value_id, &**value)]);
+            }
+        }
+        next += 1;
+    }
+    all
 }
 
 impl Field {

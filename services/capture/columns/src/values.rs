@@ -10,9 +10,6 @@ use std::ops::Range;
 
 use odradek_registry_formats::Value;
 
-/// The memory that an item is charged in addition to its values. Encoding needs this much, even for a null item.
-const ITEM_BYTES: usize = 4;
-
 /// The columns that have had values, by their field ids.
 #[derive(Debug, Default)]
 pub(crate) struct Values {
@@ -82,7 +79,7 @@ impl Column {
             Value::Collection => self.items.into(),
             Value::Record => return self.slots.push(slot),
             Value::Item => {
-                self.items = self.items.checked_add(1).expect("a buffer is written before it takes 16 GiB");
+                self.items = self.items.checked_add(1).expect("a buffer is written before it has four billion items");
                 *self.numbers.last_mut().expect("an item follows the start of its collection") += 1;
                 return;
             }
@@ -107,10 +104,7 @@ impl Column {
     }
 
     fn memory(&self) -> usize {
-        size_of::<u32>() * self.slots.capacity()
-            + size_of::<i64>() * self.numbers.capacity()
-            + self.bytes.capacity()
-            + ITEM_BYTES * self.items as usize
+        size_of::<u32>() * self.slots.capacity() + size_of::<i64>() * self.numbers.capacity() + self.bytes.capacity()
     }
 
     /// The bytes or the items of a value.

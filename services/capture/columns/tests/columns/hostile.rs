@@ -40,6 +40,20 @@ fn null_items_are_charged_to_the_buffer() {
 }
 
 #[test]
+fn the_items_of_a_narrow_schema_are_charged_for_all_columns_of_a_wide_table() {
+    let list = |count| {
+        let fields = (0..count).map(|index| (format!("f{index}"), json!("null"))).collect();
+        avro(&json!({"a": {"type": "array", "items": avro_record("Item", &fields)}}))
+    };
+    let mut table = Table::new();
+    table.plan(&list(900));
+    let plan = table.plan(&list(1));
+    table.append(&plan, &[avro_long(1000), vec![0]].concat()).unwrap();
+    assert!(table.append(&plan, &[avro_long(20_000), vec![0]].concat()).unwrap_err().0.contains("too complex"));
+    assert!((3_600_000..4_000_000).contains(&table.rows.memory()), "{}", table.rows.memory());
+}
+
+#[test]
 fn the_levels_below_the_deepest_column_are_json() {
     let nested = (0..MAX_SHAPE_DEPTH).fold(json!("int"), |inner, _| json!({"type": "array", "items": inner}));
     let mut table = Table::new();
