@@ -25,6 +25,7 @@ pub mod schema_records;
 pub mod schema_values;
 pub mod schemas;
 pub mod share_journal;
+pub mod table_rows;
 pub mod tiered_objects;
 
 use arbitrary::Unstructured;
@@ -33,7 +34,7 @@ use arbitrary::Unstructured;
 pub type Target = fn(&mut Unstructured<'_>) -> arbitrary::Result<()>;
 
 /// The targets, by the names of their programs and of their folders in `tests/fuzz/corpus`.
-pub const TARGETS: [(&str, Target); 17] = [
+pub const TARGETS: [(&str, Target); 18] = [
     ("batches", batches::check),
     ("client_metrics", client_metrics::check),
     ("frames", frames::check),
@@ -50,6 +51,7 @@ pub const TARGETS: [(&str, Target); 17] = [
     ("schema_values", schema_values::check),
     ("schemas", schemas::check),
     ("share_journal", share_journal::check),
+    ("table_rows", table_rows::check),
     ("tiered_objects", tiered_objects::check),
 ];
 
