@@ -1,2 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The tests of this crate.
+//! Tests of Iceberg tables, with real stores, real Parquet files and the catalog in a store.
+#![allow(clippy::unwrap_used, reason = "the helpers of tests fail by panicking")]
+
+mod commits;
+mod other_program;
+mod positions;
+mod world;
