@@ -3,6 +3,10 @@
 #![allow(clippy::unwrap_used, reason = "the helpers of tests fail by panicking")]
 
 mod commits;
+mod formats;
+mod maintenance;
 mod other_program;
 mod positions;
+mod rest_catalog;
+mod store_catalog;
 mod world;
