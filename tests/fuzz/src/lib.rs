@@ -14,6 +14,7 @@ mod edits;
 pub mod frames;
 pub mod group_journal;
 pub mod log_files;
+pub mod manifests;
 pub mod message_sets;
 pub mod metadata_log;
 pub mod proxy_state;
@@ -34,12 +35,13 @@ use arbitrary::Unstructured;
 pub type Target = fn(&mut Unstructured<'_>) -> arbitrary::Result<()>;
 
 /// The targets, by the names of their programs and of their folders in `tests/fuzz/corpus`.
-pub const TARGETS: [(&str, Target); 18] = [
+pub const TARGETS: [(&str, Target); 19] = [
     ("batches", batches::check),
     ("client_metrics", client_metrics::check),
     ("frames", frames::check),
     ("group_journal", group_journal::check),
     ("log_files", log_files::check),
+    ("manifests", manifests::check),
     ("message_sets", message_sets::check),
     ("metadata_log", metadata_log::check),
     ("proxy_state", proxy_state::check),
