@@ -17,7 +17,8 @@ use crate::planted::{Planted, PlantedBug};
 pub(crate) const POSITION_KEY: &str = "odradek.capture.position";
 /// The table property with the [`Checkpoint`].
 pub(crate) const CHECKPOINT_PROPERTY: &str = "odradek.capture.checkpoint";
-/// With this table property, a user declares that a snapshot is at the position of the checkpoint.
+/// With this table property, a user declares that a snapshot is at the position of the checkpoint. The value also names that
+/// checkpoint, or else a later rollback to the snapshot would take the position of a newer one.
 const ACCEPTED_PROPERTY: &str = "odradek.capture.accepted-snapshot";
 
 /// The records of a topic that have been read.
@@ -147,7 +148,8 @@ impl Checkpoint {
         if planted.has(PlantedBug::OnlyProperty) {
             return Ok(self.position.clone());
         }
-        let accepted = table.properties.get(ACCEPTED_PROPERTY).and_then(|id| id.trim().parse::<i64>().ok());
+        let accepted = table.properties.get(ACCEPTED_PROPERTY).map(|value| value.trim());
+        let acceptance_of = |snapshot_id: i64| format!("{snapshot_id}-{}", self.sequence_number);
         let mut oldest = None;
         for snapshot in table.ancestors(table.current_snapshot_id) {
             if let Some(text) = snapshot.summary.get(POSITION_KEY) {
@@ -157,7 +159,7 @@ impl Checkpoint {
                 return Ok(None);
             }
             oldest = Some(snapshot);
-            if snapshot.snapshot_id == self.snapshot_id || Some(snapshot.snapshot_id) == accepted {
+            if snapshot.snapshot_id == self.snapshot_id || accepted == Some(&acceptance_of(snapshot.snapshot_id)) {
                 return Ok(self.position.clone());
             }
         }
@@ -181,7 +183,7 @@ impl Checkpoint {
              set the table property {ACCEPTED_PROPERTY} to {}; to read the topic again, drop the table",
             table.location,
             self.rows,
-            table.current_snapshot_id.unwrap_or_default(),
+            acceptance_of(table.current_snapshot_id.unwrap_or_default()),
         )))
     }
 }

@@ -52,10 +52,16 @@ async fn a_rollback_whose_history_has_expired_stops_until_the_user_accepts_it() 
             other.compact().await;
         }
         other.expire().await;
-        let (property, id) = ("odradek.capture.accepted-snapshot", other.current().await.to_string());
-        assert_fails(world.try_open().await, Stopped, &format!("{property} to {id}"));
-        other.set_property(property, &id).await;
-        assert_eq!(next_offset(&world.open().await), 8);
+        let (property, id) = ("odradek.capture.accepted-snapshot", other.current().await);
+        assert_fails(world.try_open().await, Stopped, &format!("{property} to {id}-3;"));
+        other.set_property(property, &format!("{id}-3")).await;
+        let mut table = world.open().await;
+        assert_eq!(next_offset(&table), 8);
+
+        // The user has not accepted the loss of later records.
+        append(&mut table, 1).await;
+        other.roll_back(id).await;
+        assert_fails(world.try_open().await, Stopped, "has been rolled back");
     }
 }
 
