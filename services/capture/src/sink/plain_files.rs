@@ -88,7 +88,11 @@ impl PlainFiles {
             is_outdated: false,
             planted,
         };
-        let Some(&newest) = sink.list_claims().await?.last() else { return Ok(sink) };
+        // A claim exists before its files do, so a file that is seen before the claims are listed proves that they were lost.
+        let has_files = sink.has_files().await?;
+        let Some(&newest) = sink.list_claims().await?.last() else {
+            return if has_files { Err(sink.lost_claims()) } else { Ok(sink) };
+        };
         let key = sink.claim_key(newest);
         let url = format!("{}/{key}", sink.storage.url);
         let damaged = |reason: String| stopped(format!("the claim {url} cannot be read: {reason}"));
@@ -102,6 +106,23 @@ impl PlainFiles {
         }
         (sink.sequence, sink.position, sink.columns) = (newest, Some(claim.position), claim.columns);
         Ok(sink)
+    }
+
+    async fn has_files(&self) -> Result<bool, Error> {
+        let (prefix, dates) = (format!("{}/", self.directory), format!("{}/date=", self.directory));
+        let page = self.storage.store.list(&prefix, Some(&dates), 1).await?;
+        Ok(page.items.iter().any(|item| item.key.starts_with(&dates)))
+    }
+
+    /// Starting again would repeat records, and would overwrite the files with the same sequence numbers.
+    fn lost_claims(&self) -> Error {
+        stopped(format!(
+            "{} contains files, but {}/{} has no claim that says which records they contain; restore the newest claim, \
+             or move those files away to read the topic again",
+            self.location(),
+            self.storage.url,
+            self.claims_prefix()
+        ))
     }
 
     fn claims_prefix(&self) -> String {
