@@ -143,7 +143,7 @@ impl Draft {
         all.map(|(key, number)| (key.to_owned(), number.to_string()))
     }
 
-    /// Commits the snapshot unless the main branch has moved.
+    /// Commits the snapshot unless the main branch has moved or the schema has changed.
     pub(crate) async fn commit(
         mut self,
         table: &mut Table,
@@ -172,6 +172,9 @@ impl Draft {
             Update::SetSnapshotRef { ref_name: MAIN_BRANCH.to_owned(), reference },
             set_property(CHECKPOINT_PROPERTY, encode(&checkpoint)),
         ];
-        table.send(vec![table.main_is_unchanged()], &updates).await
+        // A catalog that is not atomic may have lost the schema of the files, and given their field ids to other columns.
+        let mut requirements = table.schema_is_unchanged();
+        requirements.push(table.main_is_unchanged());
+        table.send(requirements, &updates).await
     }
 }

@@ -260,10 +260,6 @@ impl Table {
     /// Fails with a conflict if the schema has changed. The commit may still take effect after other errors.
     pub async fn commit_columns(&mut self, wider: &Columns) -> Result<(), Error> {
         let metadata = self.metadata();
-        let requirements = vec![
-            Requirement::AssertCurrentSchemaId { current_schema_id: metadata.current_schema_id },
-            Requirement::AssertLastAssignedFieldId { last_assigned_field_id: metadata.last_column_id },
-        ];
         let mut updates = vec![set_property(MAPPING_PROPERTY, wider.mapping())];
         if wider.schema().fields != metadata.schema().fields {
             let mut schema = wider.schema().clone();
@@ -273,7 +269,7 @@ impl Table {
             updates.push(Update::AddSchema { schema, last_column_id: wider.last_column_id() });
             updates.push(Update::SetCurrentSchema { schema_id: LAST_ADDED_SCHEMA });
         }
-        self.send(requirements, &updates).await
+        self.send(self.schema_is_unchanged(), &updates).await
     }
 
     /// Commits to this very table. After a success or a conflict, the view is newer than the attempt.
@@ -298,6 +294,14 @@ impl Table {
             name: MAIN_BRANCH.to_owned(),
             snapshot_id: self.metadata().current_snapshot_id,
         }
+    }
+
+    /// The requirements that the schema has not changed since the last load.
+    pub(crate) fn schema_is_unchanged(&self) -> Vec<Requirement> {
+        vec![
+            Requirement::AssertCurrentSchemaId { current_schema_id: self.metadata().current_schema_id },
+            Requirement::AssertLastAssignedFieldId { last_assigned_field_id: self.metadata().last_column_id },
+        ]
     }
 
     /// The deadline of the files that are written now.

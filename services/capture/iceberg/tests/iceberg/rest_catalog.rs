@@ -90,6 +90,8 @@ async fn a_table_is_created_with_its_namespace_and_then_written() {
     assert_eq!(bodies[5]["location"], "s3://lake/shop/orders");
     let requirements = json!([
         {"type": "assert-table-uuid", "uuid": table.metadata().table_uuid},
+        {"type": "assert-current-schema-id", "current-schema-id": 0},
+        {"type": "assert-last-assigned-field-id", "last-assigned-field-id": table.metadata().last_column_id},
         {"type": "assert-ref-snapshot-id", "ref": "main", "snapshot-id": null},
     ]);
     assert_eq!(bodies[7]["requirements"], requirements);
