@@ -77,6 +77,12 @@ impl Table {
         }
     }
 
+    /// Whether the field ids of the rows that were buffered for `append` still mean the same columns. They do not once the table
+    /// has been replaced, or the catalog has lost a schema.
+    pub fn has_columns_of(&self, append: &Append) -> bool {
+        append.generation == self.generation
+    }
+
     /// Stores a file whose rows all belong to `day`, which counts from 1970. Readers do not see it before the commit.
     ///
     /// # Errors
@@ -105,7 +111,7 @@ impl Table {
         self.schedule.is_dirty = true;
         let mut attempts = 0;
         loop {
-            if append.generation != self.generation {
+            if !self.has_columns_of(append) {
                 return Ok(Outcome::Outdated);
             }
             if append.attempted.is_some() && self.position() == Some(to) {

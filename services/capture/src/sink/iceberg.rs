@@ -54,7 +54,16 @@ impl Sink for IcebergSink {
     }
 
     fn widen(&mut self, wider: Columns) -> BoxFuture<'_, Result<(), Error>> {
-        Box::pin(async move { self.table.commit_columns(&wider).await })
+        Box::pin(async move {
+            let outcome = self.table.commit_columns(&wider).await;
+            if self.table.has_columns_of(&self.append) {
+                outcome
+            } else {
+                Err(unavailable(
+                    "the table no longer has the columns of the buffered rows; reading their records again",
+                ))
+            }
+        })
     }
 
     fn write(&mut self, day: Period, rows: Rows) -> BoxFuture<'_, Result<(), Error>> {
@@ -90,6 +99,6 @@ impl Sink for IcebergSink {
     }
 
     fn is_outdated(&self) -> bool {
-        self.table.position() != self.append.start()
+        self.table.position() != self.append.start() || !self.table.has_columns_of(&self.append)
     }
 }

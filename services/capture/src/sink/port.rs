@@ -41,6 +41,7 @@ pub(crate) trait Sink: Send {
     /// Does a bounded amount of maintenance, and loads the table again.
     fn maintain(&mut self) -> BoxFuture<'_, Result<(), Error>>;
 
-    /// Whether the last load has shown another position than [`Self::position`]: a second writer, or a rollback.
+    /// Whether the last load has shown another position than [`Self::position`]: a second writer, or a rollback. Also true if
+    /// the buffered rows no longer fit the columns.
     fn is_outdated(&self) -> bool;
 }
