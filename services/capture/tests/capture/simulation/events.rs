@@ -1,0 +1,122 @@
+// SPDX-License-Identifier: Apache-2.0
+//! What happens to the topic, the registry, the network and the clocks while the writers run.
+
+use super::journal::{DAY_MS, START_MS};
+use super::other_program;
+use super::profile::Event;
+use super::topic::Log;
+use super::values::{SCHEMA_COUNT, UNUSABLE_SCHEMA, Value};
+use super::world::{Outage, Service, WRITERS, World};
+
+fn any_partition(world: &mut World) -> usize {
+    world.random.between(0, world.topic.logs.len() as u64) as usize
+}
+
+pub(super) fn produce(world: &mut World, is_transactional: bool) {
+    let (partition, now_ms) = (any_partition(world), world.journal.now_ms);
+    let (random, registered) = (&mut world.random, world.registered_ms.len() as i32);
+    let contents: Vec<(i64, Value)> = (0..random.within(1, 3))
+        .map(|_| {
+            let hostile = [-1, 0, i64::MAX, i64::MIN, now_ms * 1000, now_ms - DAY_MS, START_MS - 400 * DAY_MS];
+            let timestamp_ms = if random.one_in(15) { random.pick(&hostile) } else { now_ms };
+            let value = match random.within(0, 39) {
+                0 | 1 => Value::Tombstone,
+                2 if registered >= 2 => Value::Truncated,
+                3 => Value::WithoutSchemaId,
+                4 => Value::Undecodable(random.pick(&[UNUSABLE_SCHEMA, 99])),
+                5 if registered < SCHEMA_COUNT => Value::Early(registered + 1),
+                _ => Value::Valid(random.within(1, registered.into()) as i32),
+            };
+            (timestamp_ms, value)
+        })
+        .collect();
+    let offsets = world.topic.produce(partition, is_transactional, &contents);
+    let event = if contents.iter().any(|(_, value)| value.is_bad()) { "batch with a bad record" } else { "batch" };
+    world
+        .journal
+        .count(event, format_args!("{partition}: {offsets:?}, transactional {is_transactional}, {contents:?}"));
+}
+
+fn begin_outage(world: &mut World, partition: usize) {
+    use Service::{Brokers, Commit, Copy, Delete, Get, Leader, List, Load, Put, Registry};
+    let random = &mut world.random;
+    let outage = Outage {
+        service: random.pick(&[
+            Get,
+            List,
+            Put,
+            Delete,
+            Copy,
+            Load,
+            Commit,
+            Brokers,
+            Leader(partition as i32),
+            Registry,
+            Registry,
+        ]),
+        writer: random.pick(&[None, None, Some(0), Some(1)]),
+        until_ms: world.journal.now_ms + random.within(1_000, 20_000),
+    };
+    world.journal.count("outage", format_args!("{outage:?}"));
+    world.outages.push(outage);
+}
+
+pub(super) fn cause(world: &mut World, event: Event) {
+    let partition = any_partition(world);
+    let World { random, journal, topic, .. } = world;
+    match event {
+        Event::Transaction => {
+            let is_commit = random.one_in(2);
+            if !random.one_in(4) && topic.end_transaction(partition, is_commit) {
+                journal.count(if is_commit { "transaction committed" } else { "transaction aborted" }, partition);
+            } else {
+                produce(world, true);
+            }
+        }
+        Event::NewSchema => {
+            // Two writers that meet two new schemas in different partitions race to add different columns.
+            let registered = world.registered_ms.len() as i32;
+            for id in registered + 1..=SCHEMA_COUNT.min(registered + 2) {
+                world.registered_ms.insert(id, journal.now_ms);
+                journal.count("schema registered", id);
+            }
+        }
+        Event::NewPartition if topic.logs.len() < 4 => {
+            topic.logs.push(Log::default());
+            journal.count("new partition", "");
+        }
+        Event::Election => {
+            topic.logs[partition].elect();
+            journal.count("election", partition);
+        }
+        Event::Compaction => {
+            topic.compact(partition, random);
+            journal.count("compaction", partition);
+        }
+        Event::Retention => {
+            let start = topic.delete_oldest(partition, random);
+            journal.count("retention", format_args!("{partition}: to {start}"));
+        }
+        Event::Divergence => {
+            if let Some(end) = topic.truncate(partition, random.pick(&[1, 2, 4])) {
+                journal.count("truncation", format_args!("{partition}: to {end}"));
+            }
+        }
+        Event::Recreation if random.one_in(4) => {
+            topic.recreate(random.within(1, 3));
+            journal.count("topic recreated", "");
+        }
+        Event::Mirror => {
+            topic.replace_with_copy();
+            journal.count("topic replaced by a copy", "");
+        }
+        Event::Outage => begin_outage(world, partition),
+        Event::ClockChange => {
+            let skew_ms = random.pick(&[-2 * DAY_MS, -60_000, 0, 3_000, 7_200_000, 2 * DAY_MS]);
+            world.processes[random.between(0, WRITERS as u64) as usize].skew_ms = skew_ms;
+            journal.count("clock change", skew_ms);
+        }
+        Event::OtherProgram => other_program::act(world),
+        Event::NewPartition | Event::Recreation | Event::LongPause => {}
+    }
+}

@@ -1,0 +1,118 @@
+// SPDX-License-Identifier: Apache-2.0
+//! The settings of one history. Each seed switches only some faults on, because a fault that is always present hides others.
+
+use std::time::Duration;
+
+use odradek_capture::{BadRecordPolicy, FileFormat, Limits, Maintenance};
+use odradek_harness::Random;
+
+pub(super) const INTERVAL: Duration = Duration::from_secs(4);
+/// If the table has a retention, it drops only the records that the topic has given a much older timestamp.
+pub(super) const RETENTION: Duration = Duration::from_hours(365 * 24);
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Target {
+    /// An Iceberg table with the product's catalog in the store.
+    StoreCatalog,
+    /// An Iceberg table in a catalog that another program uses too.
+    SharedCatalog,
+    /// An Iceberg table in a catalog that may acknowledge two racing commits, and keep one of them.
+    RacyCatalog,
+    Files(FileFormat),
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Bug {
+    Writer(odradek_capture::PlantedBug),
+    Table(odradek_capture_iceberg::PlantedBug),
+}
+
+/// What the world does besides producing records.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Event {
+    Transaction,
+    NewSchema,
+    NewPartition,
+    Election,
+    Compaction,
+    Retention,
+    Divergence,
+    Recreation,
+    /// A copy with the same records and another id replaces the topic.
+    Mirror,
+    Outage,
+    ClockChange,
+    /// Both writers are paused for days.
+    LongPause,
+    OtherProgram,
+}
+
+#[derive(Clone, Debug)]
+pub(super) struct Profile {
+    pub(super) target: Target,
+    pub(super) maintenance: Maintenance,
+    pub(super) on_bad_record: BadRecordPolicy,
+    pub(super) limits: Limits,
+    /// How long the faults last.
+    pub(super) duration_ms: i64,
+    /// An event is in the list several times if it is more frequent.
+    pub(super) events: Vec<Event>,
+    /// One of this many changes fails, and a fifth as many reads do.
+    pub(super) failure_odds: i64,
+    /// A writer is paused at one of this many awaits around a change, and is killed half as often.
+    pub(super) pause_odds: i64,
+    pub(super) bug: Option<Bug>,
+}
+
+impl Profile {
+    pub(super) fn of(seed: u64) -> Self {
+        let random = &mut Random::new(!seed);
+        let target = match seed % 8 {
+            0 | 4 => Target::StoreCatalog,
+            1 | 3 | 5 => Target::SharedCatalog,
+            2 => Target::Files(FileFormat::Parquet),
+            6 => Target::Files(FileFormat::JsonLines),
+            _ => Target::RacyCatalog,
+        };
+        // A copy is recognised by its last records, so they must still exist.
+        let losses: &[Event] = if random.one_in(5) {
+            &[Event::Mirror]
+        } else {
+            &[Event::Compaction, Event::Retention, Event::Divergence, Event::Recreation]
+        };
+        let faults = [Event::NewPartition, Event::Election, Event::Outage, Event::ClockChange, Event::LongPause];
+        let mut events = vec![Event::Transaction, Event::Transaction, Event::Transaction, Event::NewSchema];
+        events.extend(losses.iter().chain(&faults).filter(|_| !random.one_in(3)));
+        if target == Target::SharedCatalog {
+            events.extend([Event::OtherProgram; 4]);
+        }
+        // The files of a racing commit and of its base must outlive the commits that it overwrites.
+        let is_racy = target == Target::RacyCatalog;
+        let table = odradek_capture_iceberg::Limits {
+            commit_window: if is_racy { 12 } else { random.pick(&[1, 2, 5]) },
+            kept_snapshots: if is_racy { 4 } else { random.pick(&[1, 2, 6]) },
+            snapshot_age: Duration::from_secs(random.pick(&[0, 10])),
+            expiry_batch: random.pick(&[1, 3]),
+            merged_files: random.pick(&[2, 4]),
+            small_manifests: random.pick(&[2, 5]),
+        };
+        let own = |retention| Maintenance::Own { retention };
+        Self {
+            target,
+            maintenance: random.pick(&[Maintenance::External, own(None), own(None), own(Some(RETENTION))]),
+            on_bad_record: if random.one_in(5) { BadRecordPolicy::Skip } else { BadRecordPolicy::Keep },
+            limits: Limits {
+                buffer_bytes: random.pick(&[2000, 1 << 20, 1 << 20]),
+                open_buffers: random.pick(&[1, 2, 100]),
+                commit_entries: random.pick(&[2, 100]),
+                kept_claims: random.pick(&[1, 1, 3]),
+                table,
+            },
+            duration_ms: random.within(30_000, 90_000),
+            events,
+            failure_odds: random.pick(&[6, 15, 100]),
+            pause_odds: random.pick(&[20, 60, 300]),
+            bug: None,
+        }
+    }
+}

@@ -1,0 +1,266 @@
+// SPDX-License-Identifier: Apache-2.0
+//! A model of one topic, which responds as Kafka's leaders do, and remembers what has become of each record.
+
+use std::ops::Range;
+
+use bytes::Bytes;
+use odradek_capture::{Cursor, PartitionRead};
+use odradek_client::{Fetched, Isolation};
+use odradek_harness::Random;
+use odradek_model::{TopicId, TopicName, TopicPartition};
+use odradek_records::{BatchBuilder, BatchOptions, ControlRecord};
+use odradek_wire::messages::{AbortedTransaction, PartitionData};
+use uuid::Uuid;
+
+use super::values::Value;
+
+pub(super) const NAME: &str = "orders";
+
+/// Why a record is no longer in the log.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Removal {
+    Compaction,
+    Retention,
+    Truncation,
+}
+
+/// A record. Its id is its index in [`Topic::records`], and is also its key.
+#[derive(Clone, Debug)]
+pub(super) struct Record {
+    /// How often the topic had been recreated.
+    pub(super) generation: u64,
+    pub(super) partition: i32,
+    pub(super) offset: i64,
+    pub(super) timestamp_ms: i64,
+    pub(super) value: Value,
+    pub(super) is_committed: bool,
+    /// Whether another batch had this offset before a truncation.
+    pub(super) reuses_offset: bool,
+    pub(super) removal: Option<Removal>,
+}
+
+struct Batch {
+    offsets: Range<i64>,
+    epoch: i32,
+    /// The first offset of its transaction, which also serves as the id of its producer.
+    transaction: Option<i64>,
+    marker: Option<ControlRecord>,
+    records: Vec<usize>,
+}
+
+#[derive(Default)]
+pub(super) struct Log {
+    pub(super) offsets: Range<i64>,
+    highest_end: i64,
+    batches: Vec<Batch>,
+    /// The first offset of each leader epoch after 0, which is its index plus one.
+    epoch_starts: Vec<i64>,
+    open_transaction: Option<i64>,
+}
+
+pub(super) struct Topic {
+    pub(super) generation: u64,
+    copies: u64,
+    pub(super) logs: Vec<Log>,
+    pub(super) records: Vec<Record>,
+}
+
+/// A copy of a topic has another id, but the same generation.
+pub(super) fn generation_of(topic_id: Uuid) -> u64 {
+    topic_id.as_u64_pair().0
+}
+
+impl Log {
+    fn stable_end(&self) -> i64 {
+        self.open_transaction.unwrap_or(self.offsets.end)
+    }
+
+    fn push(&mut self, length: i64, transaction: Option<i64>, marker: Option<ControlRecord>, records: Vec<usize>) {
+        let (offsets, epoch) = (self.offsets.end..self.offsets.end + length, self.epoch_starts.len() as i32);
+        self.offsets.end = offsets.end;
+        self.highest_end = self.highest_end.max(offsets.end);
+        self.batches.push(Batch { offsets, epoch, transaction, marker, records });
+    }
+
+    /// The epochs that begin behind a truncation become empty.
+    pub(super) fn elect(&mut self) {
+        let end = self.offsets.end;
+        self.epoch_starts.iter_mut().for_each(|start| *start = end.min(*start));
+        self.epoch_starts.push(end);
+    }
+
+    /// The highest epoch up to this one that the leader knows, and its end. A leader forgets empty epochs.
+    fn end_of(&self, epoch: i32) -> (i32, i64) {
+        let Some(&end) = self.epoch_starts.get(epoch as usize) else { return (epoch, self.offsets.end) };
+        (self.epoch_starts.partition_point(|start| *start < end) as i32, end)
+    }
+}
+
+impl Topic {
+    pub(super) fn new(partitions: i64) -> Self {
+        Self { generation: 0, copies: 0, logs: (0..partitions).map(|_| Log::default()).collect(), records: Vec::new() }
+    }
+
+    pub(super) fn id(&self) -> TopicId {
+        TopicId(Uuid::from_u64_pair(self.generation, 100 + self.copies))
+    }
+
+    pub(super) fn recreate(&mut self, partitions: i64) {
+        *self = Self {
+            generation: self.generation + 1,
+            records: std::mem::take(&mut self.records),
+            ..Self::new(partitions)
+        };
+    }
+
+    pub(super) fn replace_with_copy(&mut self) {
+        self.copies += 1;
+        for log in &mut self.logs {
+            log.epoch_starts.clear();
+            log.batches.iter_mut().for_each(|batch| batch.epoch = 0);
+        }
+    }
+
+    /// Appends one batch with these timestamps and values, and returns its offsets.
+    pub(super) fn produce(
+        &mut self,
+        partition: usize,
+        is_transactional: bool,
+        contents: &[(i64, Value)],
+    ) -> Range<i64> {
+        let (log, first_id) = (&mut self.logs[partition], self.records.len());
+        let first = log.offsets.end;
+        self.records.extend((first..).zip(contents).map(|(offset, &(timestamp_ms, value))| Record {
+            generation: self.generation,
+            partition: partition as i32,
+            offset,
+            timestamp_ms,
+            value,
+            is_committed: !is_transactional,
+            reuses_offset: offset < log.highest_end,
+            removal: None,
+        }));
+        let transaction = is_transactional.then(|| *log.open_transaction.get_or_insert(first));
+        log.push(contents.len() as i64, transaction, None, (first_id..self.records.len()).collect());
+        first..log.offsets.end
+    }
+
+    /// Returns false if the partition has no open transaction.
+    pub(super) fn end_transaction(&mut self, partition: usize, is_commit: bool) -> bool {
+        let log = &mut self.logs[partition];
+        let Some(first) = log.open_transaction.take() else { return false };
+        for id in log.batches.iter().filter(|batch| batch.transaction == Some(first)).flat_map(|batch| &batch.records) {
+            self.records[*id].is_committed = is_commit;
+        }
+        let coordinator_epoch = 0;
+        let marker = if is_commit {
+            ControlRecord::Commit { coordinator_epoch }
+        } else {
+            ControlRecord::Abort { coordinator_epoch }
+        };
+        log.push(1, Some(first), Some(marker), Vec::new());
+        true
+    }
+
+    fn remove(&mut self, partition: usize, removal: Removal, mut is_removed: impl FnMut(&Record) -> bool) {
+        for batch in &mut self.logs[partition].batches {
+            batch.records.retain(|id| {
+                let record = &mut self.records[*id];
+                record.removal = is_removed(record).then_some(removal);
+                record.removal.is_none()
+            });
+        }
+    }
+
+    pub(super) fn compact(&mut self, partition: usize, random: &mut Random) {
+        let log = &self.logs[partition];
+        let end = log.stable_end().min(log.batches.last().map_or(0, |active| active.offsets.start));
+        self.remove(partition, Removal::Compaction, |record| record.offset < end && random.one_in(3));
+    }
+
+    /// Moves the log start, possibly into a batch, and returns it.
+    pub(super) fn delete_oldest(&mut self, partition: usize, random: &mut Random) -> i64 {
+        let log = &mut self.logs[partition];
+        let start = log.offsets.start.max(log.stable_end() - random.within(0, 4));
+        log.offsets.start = start;
+        self.remove(partition, Removal::Retention, |record| record.offset < start);
+        start
+    }
+
+    /// An unclean election. Returns the new end, or `None` if the chosen end would change the outcome of a transaction.
+    pub(super) fn truncate(&mut self, partition: usize, lost_batches: usize) -> Option<i64> {
+        let log = &self.logs[partition];
+        let kept = log.batches.len().checked_sub(lost_batches)?;
+        let end = log.batches[kept].offsets.start;
+        if end < log.offsets.start
+            || log.batches[kept..].iter().any(|batch| batch.transaction.is_some_and(|first| first < end))
+        {
+            return None;
+        }
+        self.remove(partition, Removal::Truncation, |record| record.offset >= end);
+        let log = &mut self.logs[partition];
+        log.batches.truncate(kept);
+        (log.offsets.end, log.open_transaction) = (end, log.open_transaction.filter(|first| *first < end));
+        log.elect();
+        Some(end)
+    }
+
+    fn encode(&self, batch: &Batch) -> Bytes {
+        let mut builder = BatchBuilder::new(BatchOptions {
+            base_offset: batch.offsets.start,
+            partition_leader_epoch: batch.epoch,
+            control: batch.marker.is_some(),
+            ..batch.transaction.map_or_default(|producer| BatchOptions::transactional(producer, 0, 0))
+        });
+        if let Some((key, value)) = batch.marker.and_then(ControlRecord::to_key_value) {
+            builder.append(0, Some(&key), Some(&value), &[]);
+        }
+        for &id in &batch.records {
+            let Record { offset, timestamp_ms, value, .. } = self.records[id];
+            let (delta, key) = ((offset - batch.offsets.start) as i32, id.to_string());
+            builder.append_at(delta, timestamp_ms, Some(key.as_bytes()), value.encode(id).as_deref(), &[]);
+        }
+        builder.build()
+    }
+
+    pub(super) fn read(
+        &self,
+        partition: i32,
+        cursor: Cursor,
+        isolation: Isolation,
+        max_batches: usize,
+    ) -> PartitionRead {
+        let (log, Cursor { offset, last_epoch }) = (&self.logs[partition as usize], cursor);
+        if offset < log.offsets.start {
+            return PartitionRead::OutOfRange;
+        }
+        if let Some((epoch, end_offset)) = last_epoch.map(|epoch| log.end_of(epoch))
+            && (Some(epoch) < last_epoch || end_offset < offset)
+        {
+            return PartitionRead::Diverged { epoch, end_offset };
+        }
+        if offset > log.offsets.end {
+            return PartitionRead::OutOfRange;
+        }
+        let is_isolated = isolation == Isolation::ReadCommitted;
+        let end = if is_isolated { log.stable_end() } else { log.offsets.end };
+        let ahead = log.batches.iter().filter(|batch| batch.offsets.end > offset);
+        let aborts =
+            ahead.clone().filter(|batch| is_isolated && matches!(batch.marker, Some(ControlRecord::Abort { .. })));
+        let aborted = aborts.filter_map(|batch| batch.transaction);
+        let is_wanted = |batch: &&Batch| {
+            batch.offsets.end <= end
+                && (batch.marker.is_some() || batch.records.last().is_some_and(|id| self.records[*id].offset >= offset))
+        };
+        let bytes: Vec<Bytes> = ahead.filter(is_wanted).take(max_batches).map(|batch| self.encode(batch)).collect();
+        let data = PartitionData {
+            records: Some(Bytes::from(bytes.concat()).into()),
+            aborted_transactions: Some(
+                aborted.map(|first| AbortedTransaction { producer_id: first, first_offset: first }).collect(),
+            ),
+            ..PartitionData::default()
+        };
+        let name = TopicPartition { topic: TopicName::new(NAME).expect("the name is valid"), partition };
+        PartitionRead::Records { batches: Fetched::new(name, offset, data), end }
+    }
+}
