@@ -56,6 +56,10 @@ sim: setup-base ## Runs 10,000 random histories of the quorum, then finds every 
 	$(BUILD) ODRADEK_TIERED_SEEDS=$(or $(SEEDS),0..10000) cargo_test_optimised --test sim -- --nocapture tiered::
 	$(BUILD) ODRADEK_BACKUP_SEEDS=$(or $(SEEDS),0..10000) cargo_test_optimised --test sim -- --nocapture backups::
 
+.PHONY: sim-capture
+sim-capture: setup-base ## Runs 10,000 random histories of two captures that write one table or one directory of files, and finds their planted bugs.
+	$(BUILD) ODRADEK_CAPTURE_SEEDS=$(or $(SEEDS),0..10000) cargo_test --test capture -- --nocapture simulation::
+
 .PHONY: sim-mistakes
 sim-mistakes: setup-base ## Looks for every planted bug of replicas, controller, queues, tiered storage and backups in histories of clusters; ODRADEK_BUG=part of a name.
 	$(BUILD) cargo_test_optimised --test sim -- --ignored --nocapture cluster::

@@ -111,6 +111,9 @@ SIMULATIONS = [
         "tiered": part(sim("--ignored tiered::"), 5),
         "backups": part(sim("--ignored backups::"), 10),
     }, **SIM),
+    # From 500 seeds on, each kind of event must occur.
+    Check("sim-capture", "make sim-capture SEEDS={seeds}", 10, seeds=ONE_SLICE, days=2,
+          setup="make setup-base", build="cargo_test --no-run --test capture"),
     *target("log-model", {
         # From 500 seeds on, each kind of event must occur.
         "histories": part(
