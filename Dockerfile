@@ -17,7 +17,7 @@ WORKDIR /source
 COPY . .
 RUN --mount=type=cache,id=odradek-crates,target=/usr/local/cargo/registry,sharing=locked \
     --mount=type=cache,id=odradek-target,target=/source/target,sharing=locked \
-    CARGO_INCREMENTAL=0 cargo build --locked --profile "$PROFILE" --features odradek/cloud,odradek/jemalloc \
+    CARGO_INCREMENTAL=0 cargo build --locked --profile "$PROFILE" --features odradek/capture,odradek/cloud,odradek/jemalloc \
       -p odradek -p odradek-broker -p odradek-operator && \
     ODRADEK_BUILD_PROFILE="$(echo "$PROFILE" | sed 's/^dev$/debug/')" ODRADEK_ROOT_FOLDERS=/images tools/release/dist
 

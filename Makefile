@@ -20,7 +20,7 @@ EVERYDAY_TARGETS = run test test-all e2e check-due lint format generate docs kin
 run: setup-base ## Builds and starts a broker on this machine (odradek dev); ends with Ctrl-C.
 	@test -x $(CARGO_TARGET_DIR)/debug/odradek || \
 		echo "run: the first build takes up to 15 minutes on two slow cores. Cargo names each crate that it starts; odradek is the last one."
-	@$(BUILD) build_dev
+	@$(BUILD) build_dev $(if $(findstring --capture,$(ARGS)),--features odradek/capture)
 	@exec $(CARGO_TARGET_DIR)/debug/odradek dev $(ARGS)
 
 .PHONY: test
@@ -346,7 +346,7 @@ screenshots: setup-console ## Renews the pictures of the console in docs/images.
 .PHONY: lint
 lint: setup-lint ## Format, clippy with warnings denied, licences and sources of dependencies, spelling, TOML, shell scripts, workflows.
 	cargo fmt --all --check
-	tools/checks/cargo clippy --locked --workspace --lib --bins --tests --examples --test '*' -- -D warnings
+	tools/checks/cargo clippy --locked --workspace --features odradek/capture --lib --bins --tests --examples --test '*' -- -D warnings
 	tools/checks/deny
 	tools/checks/text
 	tools/checks/shell
@@ -374,7 +374,7 @@ setup-base:
 setup-minio:
 	@tools/setup/install minio
 setup-test-all:
-	@tools/setup/install base minio clients registry rest-proxy egress-proxy control-plane monitoring browser
+	@tools/setup/install base minio clients registry rest-proxy tables egress-proxy control-plane monitoring browser
 setup-clients:
 	@tools/setup/install base clients
 setup-ecosystem:

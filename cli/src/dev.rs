@@ -4,6 +4,7 @@
 mod balancing;
 mod broker;
 mod broker_access;
+mod capture;
 mod certificates;
 mod cluster;
 mod command;
@@ -42,6 +43,7 @@ use odradek_client::ClientConfig;
 use odradek_console::CHANGE_LOG_TARGET;
 
 use balancing::{Balancer, RebalanceMode};
+use capture::CaptureOptions;
 use cluster::Cluster;
 use console::{Console, ConsoleOptions};
 use control::ControlSocket;
@@ -81,6 +83,9 @@ Examples:
 
   Explore a small shop with live orders, a compacted topic and lagging groups:
     odradek dev --demo
+
+  Query the topic orders with SQL; prints a query for DuckDB:
+    odradek dev --capture orders
 
   Keep the data, and use another port:
     odradek dev --data-dir ./kafka-data --listen 127.0.0.1:19092
@@ -181,6 +186,8 @@ struct Options {
     registry: RegistryOptions,
     #[command(flatten)]
     rest_proxy: RestProxyOptions,
+    #[command(flatten, next_help_heading = "Topics as tables")]
+    capture: CaptureOptions,
     /// Directory for data. Several brokers use the subdirectories broker-0, broker-1, ... By default data is
     /// temporary and removed at exit.
     #[arg(long, value_name = "DIR", help_heading = CLUSTER)]
@@ -258,6 +265,7 @@ pub(crate) fn run(arguments: Arguments) -> anyhow::Result<ExitCode> {
         Some(DevCommand::Broker(arguments)) => runtime()?.block_on(broker::run(arguments)),
         None => {
             let options = arguments.options.with_environment().map_err(|error| UsageError(format!("{error:#}")))?;
+            options.capture.check()?;
             run_brokers(&options.with_demo_settings())
         }
     }
@@ -364,6 +372,7 @@ async fn serve(
     Box::pin(populate_registry(options, &plan, properties.as_deref(), schemas)).await;
     let console = start_service("console", console, |bound| Console::start(bound, &plan, clients, resources, schemas));
     let proxy = start_service("REST proxy", proxy, |bound| bound.start(&plan, clients, resources, schemas));
+    let capture = options.capture.start(&plan, clients, resources, schemas).await;
     let ready = Ready {
         plan: &plan,
         cluster: &cluster,
@@ -374,6 +383,7 @@ async fn serve(
         console: console.as_ref(),
         registry: schemas,
         proxy: proxy.as_ref(),
+        queries: capture.as_ref().map_or(&[], |capture| &capture.queries),
     };
     ready::announce(options.output, ready)?;
     if let Some(node) = &options.node {
@@ -407,7 +417,8 @@ async fn serve(
     if let Some(proxy) = proxy {
         proxy.stop().await;
     }
-    for server in console.map(|console| console.server).into_iter().chain(registry.map(|registry| registry.server)) {
+    let servers = [capture.map(|one| one.server), console.map(|one| one.server), registry.map(|one| one.server)];
+    for server in servers.into_iter().flatten() {
         server.stop().await;
     }
     cluster.stop().await;

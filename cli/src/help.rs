@@ -8,7 +8,7 @@ const WIDTH: usize = 100;
 const START: &str = "{about-with-newline}\n{usage-heading} {usage}\n\n";
 /// The last group has all commands that no other one names.
 const GROUPS: [(&str, &[&str]); 6] = [
-    ("Run", &["dev", "console", "registry", "rest-proxy"]),
+    ("Run", &["dev", "console", "registry", "rest-proxy", "capture"]),
     ("Records", &["produce", "consume", "copy", "perf", "queue", "schema"]),
     (
         "Administration",

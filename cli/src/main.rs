@@ -12,6 +12,7 @@ mod allocator;
 mod audit;
 mod backup;
 mod broker;
+mod capture;
 mod client;
 mod client_files;
 mod cluster;
@@ -141,6 +142,8 @@ enum Command {
     Registry(Box<registry::Arguments>),
     /// Serve a REST proxy, which writes and reads records over HTTP.
     RestProxy(Box<rest_proxy::Arguments>),
+    /// Write topics to Iceberg tables or plain files, each record exactly once.
+    Capture(Box<capture::Arguments>),
     /// Write Odradek's resources for a cluster of Strimzi or Apache Kafka.
     Convert(Box<convert::Arguments>),
     /// Show the state of a Cluster or another resource on Kubernetes. Needs kubectl.
@@ -195,6 +198,7 @@ fn run(arguments: Arguments) -> anyhow::Result<ExitCode> {
         Command::Console(arguments) => runtime()?.block_on(console::run(*arguments)),
         Command::Registry(arguments) => runtime()?.block_on(registry::run(*arguments)),
         Command::RestProxy(arguments) => runtime()?.block_on(rest_proxy::run(*arguments)),
+        Command::Capture(arguments) => runtime()?.block_on(capture::run(&arguments)),
         Command::Convert(arguments) => runtime()?.block_on(convert::run(&arguments)),
         Command::Status(arguments) => runtime()?.block_on(status::run(arguments)),
         Command::Request(command) => runtime()?.block_on(request::run(command)),

@@ -124,7 +124,7 @@ pub(crate) async fn serve(
 }
 
 /// `[::]` stands for all addresses, also on a machine without IPv6.
-fn bind(address: SocketAddr, option: &str) -> Result<TcpListener> {
+pub(crate) fn bind(address: SocketAddr, option: &str) -> Result<TcpListener> {
     let bound = match TcpListener::bind(address) {
         Err(error) if address.ip() == IpAddr::V6(Ipv6Addr::UNSPECIFIED) && error.kind() != ErrorKind::AddrInUse => {
             TcpListener::bind((Ipv4Addr::UNSPECIFIED, address.port()))

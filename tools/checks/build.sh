@@ -7,15 +7,16 @@
 
 export CARGO_TARGET_DIR="${CARGO_TARGET_DIR:-${ODRADEK_CACHE:-${XDG_CACHE_HOME:-$HOME/.cache}/odradek}/target}"
 
-# build_dev: debug/odradek alone. Its libraries get the features of the workspace from tools/features.
+# build_dev [ARGUMENT...]: debug/odradek alone, by default without the capture. Its libraries get the features of the workspace
+# from tools/features.
 build_dev() {
-  tools/checks/cargo build --locked -p odradek -p odradek-features --bin odradek
+  tools/checks/cargo build --locked -p odradek -p odradek-features --bin odradek "$@"
 }
 
 # build_programs NAME...: these programs in debug/, as the tests have them. Naming a test activates the features of
 # dev-dependencies; that of tidy is the smallest.
 build_programs() {
-  tools/checks/cargo build --locked --workspace --test tree "${@/#/--bin=}"
+  tools/checks/cargo build --locked --workspace --features odradek/capture --test tree "${@/#/--bin=}"
 }
 
 # run_tests ARGUMENT...: `cargo test`, which by itself would succeed if a misspelt or outdated filter selects no test.
@@ -33,17 +34,17 @@ run_tests() {
 }
 
 cargo_test() {
-  run_tests --workspace "$@"
+  run_tests --workspace --features odradek/capture "$@"
 }
 
 cargo_nextest() {
-  tools/checks/cargo nextest run --locked --workspace "$@"
+  tools/checks/cargo nextest run --locked --workspace --features odradek/capture "$@"
 }
 
 # ignored_tests ARGUMENT...: a line `NAME REASON` for each ignored test that these arguments of `cargo test` select. `--list`
 # omits the reasons. With `--bench`, a test program prints them and runs no test.
 ignored_tests() {
-  tools/checks/cargo test --locked --workspace --quiet "$@" -- --ignored --bench --format pretty --color never |
+  tools/checks/cargo test --locked --workspace --features odradek/capture --quiet "$@" -- --ignored --bench --format pretty --color never |
     sed -n 's/^test \([^ ]*\) .*\.\.\. ignored,\{0,1\}/\1/p'
 }
 
@@ -59,7 +60,7 @@ long_tests() {
 
 # build_dist NAME...: these programs in dist/, optimised as in a release.
 build_dist() {
-  tools/checks/cargo build --locked --profile dist --features odradek/cloud,odradek/jemalloc -p odradek -p odradek-broker -p odradek-operator \
+  tools/checks/cargo build --locked --profile dist --features odradek/capture,odradek/cloud,odradek/jemalloc -p odradek -p odradek-broker -p odradek-operator \
     -p odradek-bench -p odradek-broker-loss -p odradek-failover -p odradek-isolation "${@/#/--bin=}"
 }
 

@@ -25,7 +25,7 @@ PROGRAMS = ("odradek", "odradek-broker", "odradek-operator")
 # Each image with its program.
 IMAGES = {program: program for program in PROGRAMS} | {"odradek-dev": "odradek"}
 # As in tools/release/programs: the programs are compiled together, so they share the features of their dependencies.
-CARGO_OPTIONS = ("--locked", "--features", "odradek/cloud,odradek/jemalloc")
+CARGO_OPTIONS = ("--locked", "--features", "odradek/capture,odradek/cloud,odradek/jemalloc")
 # The packages whose data tools/release/dist copies into each image.
 DATA_PACKAGES = ("ca-certificates", "tzdata")
 LICENCE_FILE = re.compile(r"(?i)(licen[cs]e|copying|copyright|notice|unlicense)(?!.*\.(rs|c|h|go|py|sh|toml)$)")

@@ -25,10 +25,12 @@ pub(super) struct Ready<'a> {
     pub(super) console: Option<&'a Console>,
     pub(super) registry: Option<&'a Registry>,
     pub(super) proxy: Option<&'a RestProxy>,
+    /// For the tables of `--capture`.
+    pub(super) queries: &'a [String],
 }
 
 pub(super) fn announce(output: Output, ready: Ready<'_>) -> anyhow::Result<()> {
-    let Ready { plan, cluster, temporary, files, control, reconciler, console, registry, proxy } = ready;
+    let Ready { plan, cluster, temporary, files, control, reconciler, console, registry, proxy, queries } = ready;
     let mut out = std::io::stdout().lock();
     let bootstrap = plan.bootstrap();
     let users = reconciler.map_or_default(Reconciler::users);
@@ -41,6 +43,7 @@ pub(super) fn announce(output: Output, ready: Ready<'_>) -> anyhow::Result<()> {
                 "console": console.map(|console| &console.url),
                 "schemaRegistry": registry.map(|registry| &registry.url),
                 "restProxy": proxy.map(|proxy| &proxy.url),
+                "captureQueries": queries,
                 "dataDir": plan.folder.to_string_lossy(),
                 "temporary": temporary,
                 "tieredStorage": plan.store.as_ref().map(|store| store.config().url.to_string()),
@@ -69,6 +72,13 @@ pub(super) fn announce(output: Output, ready: Ready<'_>) -> anyhow::Result<()> {
             if let Some(RestProxy { url, has_login, .. }) = proxy {
                 let login = if *has_login { "  (with the login of a user)" } else { "" };
                 writeln!(out, "\nThe REST proxy: REST_PROXY_URL={url}{login}")?;
+            }
+            if !queries.is_empty() {
+                writeln!(
+                    out,
+                    "\nNew records reach the tables every 5 s. Query them in DuckDB:\n  {}",
+                    queries.join("\n  ")
+                )?;
             }
             if let Some(files) = &files {
                 writeln!(out, "\nClients need the settings in {}:", files.properties.display())?;

@@ -64,15 +64,10 @@ impl Registry {
         files: Option<&ClientFiles>,
         reconciler: Option<&Reconciler>,
     ) -> Result<Self> {
-        let (own, login) = match (reconciler, files) {
-            (Some(reconciler), _) => (reconciler.operator_client(plan)?, reconciler.registry_login()?),
-            (None, Some(files)) => {
-                let config = read_config(&files.properties)?;
-                (config.clone(), plan.security.has_secret_password().then_some(config))
-            }
-            (None, None) => {
-                (ClientConfig::plaintext(plan.brokers.iter().map(|broker| broker.advertised.clone()).collect()), None)
-            }
+        let own = service_account(plan, files, reconciler)?;
+        let login = match reconciler {
+            Some(reconciler) => reconciler.registry_login()?,
+            None => (files.is_some() && plan.security.has_secret_password()).then(|| own.clone()),
         };
         let (url, has_login) = (url_of(&bound), login.is_some());
         let options = Options {
@@ -87,5 +82,20 @@ impl Registry {
         };
         let sockets = bound.0.into_iter().map(|(_, socket)| socket).collect();
         Ok(Self { server: odradek_registry_server::start(Endpoints::plain(sockets), options)?, url, has_login })
+    }
+}
+
+/// How a service in this process reaches the brokers for its own work.
+pub(super) fn service_account(
+    plan: &Plan,
+    files: Option<&ClientFiles>,
+    reconciler: Option<&Reconciler>,
+) -> Result<ClientConfig> {
+    match (reconciler, files) {
+        (Some(reconciler), _) => reconciler.operator_client(plan),
+        (None, Some(files)) => read_config(&files.properties),
+        (None, None) => {
+            Ok(ClientConfig::plaintext(plan.brokers.iter().map(|broker| broker.advertised.clone()).collect()))
+        }
     }
 }

@@ -111,7 +111,7 @@ fn help_is_grouped_and_only_commands_are_wider_than_100_columns() {
 fn each_example_belongs_to_a_test() {
     let commands =
         CLIENT_COMMANDS.iter().copied().chain(KUBERNETES_COMMANDS).chain(["dev", "connector", "volume", "backup"]);
-    let commands = commands.chain(crate::device_login::COMMANDS).chain(["perf", "support-bundle"]);
+    let commands = commands.chain(crate::device_login::COMMANDS).chain(["capture", "perf", "support-bundle"]);
     let tested: Vec<_> = commands.flat_map(|name| examples(&[name])).collect();
     let others: Vec<_> = examples(&[]).into_iter().filter(|example| !tested.contains(example)).collect();
     assert!(tested.len() > 100 && others.is_empty(), "{} are tested, but not {others:#?}", tested.len());

@@ -9,7 +9,7 @@ use axum::http::{HeaderMap, header};
 use axum::response::{IntoResponse as _, Response};
 use axum::routing::get;
 use odradek_capture_iceberg::{
-    Catalog, Environment as _, Error, Maintenance, RestCatalog, RestConfig, Storage, StoreCatalog,
+    Catalog, Environment as _, Error, ErrorKind, Maintenance, RestCatalog, RestConfig, Storage, StoreCatalog,
 };
 use odradek_client::{ClientConfig, RecordMemory};
 use odradek_objects::probe_conditional_writes;
@@ -25,8 +25,10 @@ use crate::kafka_source::KafkaSource;
 use crate::memory::Memory;
 use crate::metrics;
 use crate::options::{Destination, FileFormat, TableOptions, ValueFormat};
+use crate::planted::Planted;
 use crate::ports::{Ports, Source as _};
 use crate::registry_lookup::RegistryLookup;
+use crate::sink;
 use crate::status::{State, Status, TableStatus};
 use crate::system::System;
 use crate::writer::Writer;
@@ -135,6 +137,21 @@ impl Capture {
         if let (Destination::Iceberg { catalog, .. }, true) = (&self.destination, self.has_rest_catalog) {
             // It is none of our tables, so that a damaged table cannot keep the others from starting.
             catalog.load("odradek_probe").await?;
+        }
+        Ok(())
+    }
+
+    /// Creates the missing Iceberg tables without rows, so that a query works even before its topic exists.
+    ///
+    /// # Errors
+    /// Fails if the store or the catalog cannot be written. A table that exists but cannot be used is left to its writer.
+    pub async fn create_tables(&self) -> Result<(), Error> {
+        self.check_store().await?;
+        for table in &self.tables {
+            match sink::open(&self.destination, table, Arc::new(System), Planted::default()).await {
+                Err(error) if error.kind != ErrorKind::Stopped => return Err(error),
+                Ok(_) | Err(_) => {}
+            }
         }
         Ok(())
     }
