@@ -15,6 +15,8 @@ const PAGE: &str = "docs/reference/metrics.md";
 const OPERATOR_PREFIX: &str = "odradek_operator_";
 pub(crate) const REGISTRY_PREFIX: &str = "odradek_registry_";
 pub(crate) const PROXY_PREFIX: &str = "odradek_rest_proxy_";
+/// The tests of `odradek capture` compare these series with the page.
+const CAPTURE_PREFIX: &str = "odradek_capture_";
 /// The operator reports these only for running brokers, which its test here lacks. Its unit tests cover them.
 const BALANCING_SERIES: [&str; 2] = ["odradek_operator_balancing_moves_total", "odradek_operator_load_imbalance"];
 /// Words that look like series.
@@ -51,7 +53,8 @@ fn compare_with_the_page(addresses: &[SocketAddr], is_of_the_program: impl Fn(&s
 
 /// The brokers must have topics and groups.
 pub(crate) fn compare_brokers_with_the_page(addresses: &[SocketAddr]) -> Result<()> {
-    compare_with_the_page(addresses, |name| !name.starts_with(OPERATOR_PREFIX) && !is_of_service(name))
+    let is_of_other_program = |name: &str| name.starts_with(OPERATOR_PREFIX) || name.starts_with(CAPTURE_PREFIX);
+    compare_with_the_page(addresses, |name| !is_of_other_program(name) && !is_of_service(name))
 }
 
 /// Whether a name or an expression has a series of the schema registry or the REST proxy.
