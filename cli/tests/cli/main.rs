@@ -5,6 +5,8 @@ mod access;
 mod audit;
 mod backup;
 mod brokers;
+#[cfg(feature = "capture")]
+mod capture;
 mod clients;
 mod cluster;
 mod connectors;
@@ -295,6 +297,7 @@ fn every_command_has_examples_and_completions() {
         &["produce"],
         &["consume"],
         &["copy"],
+        &["capture"],
         &["schema"],
         &["schema", "check"],
         &["schema", "import"],

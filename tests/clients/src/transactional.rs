@@ -94,6 +94,16 @@ impl TransactionalProducer {
     /// # Errors
     /// The queue of the producer is full.
     pub fn send(&self, topic: &str, partition: i32, value: &str) -> Result<()> {
+        self.send_bytes(topic, partition, value.as_bytes())
+    }
+
+    /// As [`Self::write`], for a value that is not text.
+    pub fn write_bytes(&self, topic: &str, partition: i32, value: &[u8]) -> Result<()> {
+        self.send_bytes(topic, partition, value)?;
+        self.unacknowledged.wait()
+    }
+
+    fn send_bytes(&self, topic: &str, partition: i32, value: &[u8]) -> Result<()> {
         let record: BaseRecord<'_, (), _> = BaseRecord::to(topic).partition(partition).payload(value);
         self.unacknowledged.change(|count| *count += 1);
         self.client.send(record).map_err(|(error, _)| {

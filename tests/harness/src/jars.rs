@@ -151,6 +151,13 @@ pub fn rest_proxy_python() -> Result<PathBuf> {
     Ok(python)
 }
 
+/// The Python that has pyiceberg and DuckDB. The program `duckdb` is in the same directory.
+pub fn tables_python() -> Result<PathBuf> {
+    let python = folder("--tables-python")?;
+    ensure!(python.is_file(), "{} is missing: run `tools/setup/install tables`", python.display());
+    Ok(python)
+}
+
 /// The folder `node_modules` with the clients of the schema registry.
 pub fn registry_node_modules() -> Result<PathBuf> {
     let modules = folder("--registry-node")?;
