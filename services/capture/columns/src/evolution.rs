@@ -16,7 +16,7 @@ use crate::names::Names;
 use crate::plan::{Decoder, Plan, Source, Target};
 use crate::schema::{Field, KAFKA_COLUMN, Nested, PARTITION_FIELD, Primitive, TableSchema, Type, with_descendants};
 
-/// The columns of primitive types on all levels of a table, including those of `_kafka`. Each takes some work for every
+/// The columns of primitive types on all levels of a table, including `_kafka`. Each takes some work for every
 /// row, and some hundred bytes in every file.
 pub const MAX_COLUMNS: usize = 1000;
 

@@ -112,7 +112,7 @@ impl<'a> Cursor<'a> {
         out.write_all(&brackets[1..])
     }
 
-    /// The keys of a Protobuf map may be booleans and integers, but those of JSON are strings.
+    /// The keys of a Protobuf map may be booleans and integers, but JSON allows only strings.
     fn write_key(&mut self, out: &mut Output, slot: u32) -> io::Result<()> {
         let needs_quotes = matches!(self.kind, Kind::Primitive(Primitive::Boolean | Primitive::Int | Primitive::Long));
         out.write_all(if needs_quotes { b"\"" } else { b"" })?;

@@ -2,7 +2,7 @@
 //! The values of the columns of buffered rows.
 //!
 //! A column stores only the values that are present, each with its *slot*: the place in its parent to which it belongs.
-//! The slots of the table are its rows. Those of a struct are its present values, and those of a list or map are the
+//! The slots of the table are its rows. A struct's slots are its present values. The slots of a list or map are the
 //! items of all its values. So a null costs nothing, fields may arrive in any order, and a new column needs no padding.
 
 use std::collections::BTreeMap;

@@ -137,14 +137,14 @@ fn find_source(wanted: &Leaf, leaves: &[Leaf]) -> Result<Source, Error> {
         |leaf: &Leaf| leaf.path.iter().zip(&wanted.path).take_while(|(left, right)| left == right).count();
     let nearest = leaves.iter().enumerate().map(|(index, leaf)| (shared_steps(leaf), index)).max();
     let Some((steps @ 1.., index)) = nearest else { return Ok(Source::Missing) };
-    // Only a struct gets new children. Those of a list or a map have a higher repetition level than it has.
+    // Only a struct gets new children. The children of a list or a map have a higher repetition level than it has.
     match wanted.path[steps - 1..] {
         [shared, child, ..] if child.repetition == shared.repetition => Ok(Source::Sibling(index, shared)),
         _ => Err(Error::Column(id)),
     }
 }
 
-/// The levels of a field of the struct `shared` that is always null, from those of another leaf in that struct.
+/// The levels of a field of the struct `shared` that is always null, from the levels of another leaf in that struct.
 fn cut_levels(sibling: &Levels, shared: Step) -> Levels {
     let repetitions = sibling.repetition.iter().copied().chain(std::iter::repeat(0));
     let entries = sibling.definition.iter().zip(repetitions).filter(|(_, repetition)| *repetition <= shared.repetition);

@@ -123,7 +123,7 @@ pub(super) fn visit(
 struct Reader<'a, 'o, 'v> {
     decoder: Decoder<'a>,
     output: &'o mut Output<'v>,
-    /// The keys of the maps that are being read, with those of the innermost map last.
+    /// The keys of the maps that are being read, with the innermost map's keys last.
     keys: Vec<&'a str>,
 }
 

@@ -100,7 +100,7 @@ fn collect_rules(nodes: &[Node], id: NodeId, rules: &mut Vec<NodeId>, budget: &m
 
 fn lists_only_strings(rule: &Node) -> bool {
     match &rule.kind {
-        // The keys are sorted, and those of strings begin with a quotation mark, which comes before all others.
+        // The keys are sorted, and the keys of strings begin with a quotation mark, which comes before all others.
         Kind::Enum(keys) => keys.iter().rfind(|key| *key != "null").is_some_and(|key| key.starts_with('"')),
         Kind::Const(key) => key.starts_with('"'),
         _ => false,
