@@ -45,6 +45,7 @@ pub mod rights;
 mod setting_units;
 pub mod settings;
 pub mod subscription;
+pub mod table_report;
 pub mod tiered_storage;
 pub mod topic;
 pub mod transaction;

@@ -10,8 +10,8 @@ use odradek_wire::messages::{
     ConfigResourceType, ConsumerGroupDescribeRequest, DescribeConfigsRequest, DescribeConfigsResource,
     DescribeGroupsRequest, DescribeShareGroupOffsetsRequest, DescribeShareGroupOffsetsRequestGroup,
     DescribeShareGroupOffsetsResponseTopic, EARLIEST_TIMESTAMP, ListGroupsRequest, ListedGroup, MetadataResponseTopic,
-    OffsetFetchRequest, OffsetFetchRequestGroup, OffsetFetchResponseGroup, ShareGroupDescribeRequest,
-    StreamsGroupDescribeRequest,
+    OffsetFetchRequest, OffsetFetchRequestGroup, OffsetFetchResponseGroup, OffsetFetchResponseTopics,
+    ShareGroupDescribeRequest, StreamsGroupDescribeRequest,
 };
 use odradek_wire::{ErrorCode, Text};
 use schemars::JsonSchema;
@@ -130,16 +130,7 @@ impl Group {
 
     fn set_offsets(&mut self, fetched: &OffsetFetchResponseGroup) {
         self.are_offsets_known = true;
-        for topic in &fetched.topics {
-            for found in topic.partitions.iter().filter(|found| found.error_code == 0 && found.committed_offset >= 0) {
-                self.partitions.push(PartitionLag {
-                    topic: topic.name.to_string(),
-                    partition: found.partition_index,
-                    committed: Some(found.committed_offset),
-                    ..PartitionLag::default()
-                });
-            }
-        }
+        self.partitions.extend(fetched.topics.iter().flat_map(committed_partitions));
     }
 
     pub(crate) fn set_share_offsets(&mut self, topics: &[DescribeShareGroupOffsetsResponseTopic], now: Timestamp) {
@@ -428,23 +419,34 @@ impl Survey<'_> {
 
     /// Adds the committed offsets or start offsets to groups that are ordered by name.
     pub(super) async fn read_offsets(&mut self, groups: &mut [Group]) {
+        for fetched in self.fetch_offsets(groups).await {
+            if let Some(group) = find_group(groups, &fetched.group_id) {
+                group.set_offsets(&fetched);
+            }
+        }
+        self.read_share_offsets(groups).await;
+    }
+
+    /// Returns the committed offsets of groups that are ordered by name, and marks the groups that have none to return.
+    pub(super) async fn fetch_offsets(&mut self, groups: &mut [Group]) -> Vec<OffsetFetchResponseGroup> {
         let mut requests: BTreeMap<i32, OffsetFetchRequest> = BTreeMap::new();
         for group in groups.iter().filter(|group| !group.is_queue()) {
             let group_id = group.name.as_str().into();
             let asked = OffsetFetchRequestGroup { group_id, topics: None, ..OffsetFetchRequestGroup::default() };
             requests.entry(group.coordinator).or_default().groups.push(asked);
         }
-        for fetched in self.ask(requests).await.values().flat_map(|response| &response.groups) {
+        let mut offsets = Vec::new();
+        for fetched in self.ask(requests).await.into_values().flat_map(|response| response.groups) {
             let Some(group) = find_group(groups, &fetched.group_id) else { continue };
             match ErrorCode::from_code(fetched.error_code) {
-                Some(ErrorCode::None) => group.set_offsets(fetched),
+                Some(ErrorCode::None) => offsets.push(fetched),
                 Some(ErrorCode::GroupAuthorizationFailed) => group.denied = true,
                 // The group was deleted, or has a type without committed offsets.
                 Some(ErrorCode::GroupIdNotFound) => group.are_offsets_known = true,
                 _ => self.note_refusal("The offsets of some groups", fetched.error_code),
             }
         }
-        self.read_share_offsets(groups).await;
+        offsets
     }
 
     async fn read_share_offsets(&mut self, groups: &mut [Group]) {
@@ -471,6 +473,17 @@ impl Survey<'_> {
             }
         }
     }
+}
+
+/// The partitions of a topic for which a group has committed an offset.
+pub(super) fn committed_partitions(topic: &OffsetFetchResponseTopics) -> impl Iterator<Item = PartitionLag> {
+    let committed = topic.partitions.iter().filter(|found| found.error_code == 0 && found.committed_offset >= 0);
+    committed.map(|found| PartitionLag {
+        topic: topic.name.to_string(),
+        partition: found.partition_index,
+        committed: Some(found.committed_offset),
+        ..PartitionLag::default()
+    })
 }
 
 fn find_group<'a>(groups: &'a mut [Group], name: &str) -> Option<&'a mut Group> {
