@@ -56,7 +56,7 @@ const OAUTH_SETTINGS = {
 async function prepare({ client, listeners }, tool) {
   await client.createTopics(TOPICS, { partitions: 1 });
   for (const topic of TOPICS) await client.write(topic, [{ value: `content of ${topic}` }]);
-  for (const group of GROUPS) await client.commit(group, "shop-orders", [0]);
+  for (const group of GROUPS) await client.reportTable(group, "shop-orders", { location: `/${group}` });
   await client.createAcls(
     Object.entries(ACLS).flatMap(([name, rules]) => rules.map((rule) => [`User:${name}`, ...rule])),
   );
@@ -87,6 +87,7 @@ async function logInThroughProvider(page, name) {
 const READS = [
   { label: "topics", words: TOPICS, tool: ["topics", ["--list"]], page: "/topics", api: "/topics" },
   { label: "groups", words: GROUPS, tool: ["consumer-groups", ["--list"]], page: "/groups", api: "/groups" },
+  { label: "tables", words: GROUPS, tool: ["consumer-groups", ["--list"]], page: "/tables", api: "/tables" },
   { label: "ACLs", words: ["only-in-an-acl"], tool: ["acls", ["--list"]], page: "/users", api: "/acls" },
   {
     label: "users",
@@ -177,6 +178,8 @@ async function assertNothingLeaks({ page, api }, seen) {
     "/topics",
     "/groups",
     "/topics/shop-orders/groups",
+    "/tables",
+    "/topics/shop-orders/tables",
     "/brokers",
     "/brokers/0",
     "/brokers/1",

@@ -46,7 +46,11 @@ async function prepare({ client, listeners, url }) {
     "hostile",
     records.map((record) => ({ ...record, timestamp: `${Date.now() - 3_600_000}` })),
   );
-  for (const text of HOSTILE) await client.commit(text, "hostile", [0]);
+  for (const text of HOSTILE) {
+    const names = ["reason", "location", "namespace", "lastGap", "lastDivergence", "maintenanceError"];
+    const texts = Object.fromEntries(names.map((name) => [name, text]));
+    await client.reportTable(text, "hostile", { state: "Stopped", ...texts });
+  }
   await client.createAcls(HOSTILE.map((text) => [`User:${text}`, "ALLOW", "READ", "TOPIC", "hostile"]));
   await client.createAcls(HOSTILE.map((text) => ["User:plain", "ALLOW", "READ", "GROUP", text]));
   for (const text of isShort ? [BREAKS_OUT] : HOSTILE) {
@@ -85,6 +89,8 @@ function lists(client, records) {
     place("list of groups", HOSTILE, "/groups"),
     { name: "groups while typing", texts: [BREAKS_OUT], visit: search },
     place("groups of a topic", HOSTILE, "/topics/hostile/groups"),
+    place("list of tables", HOSTILE, "/tables"),
+    place("tables of a topic", HOSTILE, "/topics/hostile/tables"),
     place("access to a topic", HOSTILE, "/topics/hostile/access"),
     place("list of clients", [BREAKS_OUT], "/clients"),
     place("users and ACLs", HOSTILE, "/users"),

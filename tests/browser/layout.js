@@ -57,6 +57,11 @@ async function prepare({ client, listeners, url, registry }) {
   await client.write(LONG, [{ key: LONG, value: LONG.repeat(8), headers: { [LONG]: LONG } }]);
   await client.commit("billing", "orders", [0, 0, 0, 0, 0, 0]);
   await client.commit(LONG, LONG, [0]);
+  const table = { location: "s3://lake/shop/orders", lastCommitMs: Date.now(), rows: 120 };
+  await client.reportTable("lake", "orders", { ...table, state: "Ended", badRecords: 3, namespace: "shop" });
+  await client.reportTable("archive", "orders", { ...table, format: "Parquet", timeMs: 0, gaps: 1, lastGap: LONG });
+  const stopped = { state: "Stopped", reason: LONG, location: LONG, maintenanceError: LONG };
+  await client.reportTable(LONG.toUpperCase(), LONG, stopped);
   await (await connect(listeners.open, LONG)).join(LONG, LONG);
   await client.createAcls([
     ["User:billing", "ALLOW", "READ", "TOPIC", "orders"],
@@ -96,6 +101,8 @@ function statesOf({ client, url }) {
     "no-topic-matches": at("/topics?q=nothing"),
     "empty-topic": at("/topics/empty"),
     search: at("/topics/orders?filter=key%3Dcustomer-1"),
+    "no-table": at("/topics/empty/tables"),
+    "tables-of-orders": at("/topics/orders/tables"),
     "wrong-filter": at("/topics/orders?filter=key~("),
     "missing-page": at("/topics/missing"),
     "cancel-move": at("/topics/orders/cancel-move?partition=0"),

@@ -18,6 +18,7 @@ pub(crate) enum Section {
     Queues,
     Clients,
     Connectors,
+    Tables,
     Brokers,
     Traffic,
     Backup,
@@ -30,7 +31,7 @@ pub(crate) enum Section {
 }
 
 /// Section, label, URL, and the key that opens it after `g`.
-const NAVIGATION: [(Section, &str, &str, &str); 12] = [
+const NAVIGATION: [(Section, &str, &str, &str); 13] = [
     (Section::Health, "Health", "/", "h"),
     (Section::Topics, "Topics", "/topics", "t"),
     (Section::Schemas, "Schemas", "/schemas", "s"),
@@ -38,6 +39,7 @@ const NAVIGATION: [(Section, &str, &str, &str); 12] = [
     (Section::Queues, "Queues", urls::QUEUES, "q"),
     (Section::Clients, "Clients", "/clients", "l"),
     (Section::Connectors, "Connectors", "/connectors", "c"),
+    (Section::Tables, "Tables", urls::TABLES, "e"),
     (Section::Brokers, "Brokers", "/brokers", "b"),
     (Section::Traffic, "Traffic", "/traffic", "r"),
     (Section::Backup, "Backup", urls::BACKUP, "a"),
@@ -61,6 +63,7 @@ pub(crate) enum TopicTab {
     Partitions,
     Settings,
     Groups,
+    Tables,
     Access,
 }
 
@@ -251,6 +254,7 @@ fn topic_tabs(name: &str, current: TopicTab, options: &Options, has_audit_log: b
         (TopicTab::Partitions, "Partitions", urls::topic_page(name, "partitions")),
         (TopicTab::Settings, "Settings", urls::topic_page(name, "settings")),
         (TopicTab::Groups, "Groups", urls::topic_page(name, "groups")),
+        (TopicTab::Tables, "Tables", urls::topic_page(name, "tables")),
         (TopicTab::Access, "Access", urls::topic_page(name, "access")),
     ];
     html! {

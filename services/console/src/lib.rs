@@ -49,6 +49,7 @@ mod session;
 mod settings;
 mod site;
 mod state;
+mod tables;
 mod topic_summary;
 mod topics;
 mod traffic;
@@ -74,6 +75,7 @@ fn register(routes: &mut routes::Routes) {
     groups::register(routes);
     clients::register(routes);
     connectors::register(routes);
+    tables::register(routes);
     brokers::register(routes);
     traffic::register(routes);
     backup::register(routes);

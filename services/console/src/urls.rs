@@ -9,6 +9,7 @@ use std::fmt::{Display, Write as _};
 pub(crate) const AUDIT: &str = "/audit";
 pub(crate) const BACKUP: &str = "/backup";
 pub(crate) const QUEUES: &str = "/queues";
+pub(crate) const TABLES: &str = "/tables";
 
 /// Encodes all but the unreserved characters of RFC 3986. A name that can be `.` or `..` belongs in the query: browsers
 /// resolve such a segment of a path, also if it is encoded. Kafka refuses these as names of topics.

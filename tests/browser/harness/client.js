@@ -48,8 +48,8 @@ export async function connect(bootstrap, clientId = "checks") {
   }
 
   /** Commits an offset for each partition, for a group without members. */
-  function commit(groupId, topic, offsets) {
-    const partitions = offsets.map((offset, partition) => ({ partition, offset: `${offset}` }));
+  function commit(groupId, topic, offsets, metadata) {
+    const partitions = offsets.map((offset, partition) => ({ partition, offset: `${offset}`, metadata }));
     const request = {
       groupId,
       groupGenerationId: -1,
@@ -59,6 +59,12 @@ export async function connect(bootstrap, clientId = "checks") {
     };
     // kafkajs' own `setOffsets` would join the group, which takes seconds.
     return eventually(async () => (await connections.findGroupCoordinator({ groupId })).offsetCommit(request));
+  }
+
+  /** Commits the offset 0 of partition 0 with a report about a table, as a capture does. */
+  function reportTable(groupId, topic, fields) {
+    const report = { timeMs: Date.now(), startedMs: Date.now(), state: "Running", intervalMs: 60_000, ...fields };
+    return commit(groupId, topic, [0], `odradek-capture/1 ${JSON.stringify(report)}`);
   }
 
   /** The committed offset of each partition, or -1. */
@@ -109,5 +115,5 @@ export async function connect(bootstrap, clientId = "checks") {
     allowAutoTopicCreation: false,
   });
   await eventually(() => connections.connect());
-  return { admin, producer, ends, createTopics, write, commit, committed, read, createAcls, join };
+  return { admin, producer, ends, createTopics, write, commit, reportTable, committed, read, createAcls, join };
 }
