@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 //! `odradek capture` with a real broker and the real registry. `capture/readers.rs` reads its tables with DuckDB and pyiceberg.
+mod console;
 mod readers;
 
 use std::collections::BTreeSet;

@@ -3,6 +3,9 @@
 
 use odradek_capture_iceberg::{Error, ErrorKind};
 
+/// Separates a message from the part that may quote a record.
+const QUOTATION: &str = ". The error was: ";
+
 /// A failure that may end by itself.
 pub(crate) fn unavailable(message: impl Into<String>) -> Error {
     ErrorKind::Unavailable.because(message)
@@ -11,4 +14,14 @@ pub(crate) fn unavailable(message: impl Into<String>) -> Error {
 /// A failure that lasts until a person acts.
 pub(crate) fn stopped(message: impl Into<String>) -> Error {
     ErrorKind::Stopped.because(message)
+}
+
+/// A message that ends with a text which may contain a part of a record.
+pub(crate) fn with_quotation(message: &str, quotation: &str) -> String {
+    format!("{message}{QUOTATION}{quotation}")
+}
+
+/// The part of any message that accounts may see without permission to read the topic.
+pub(crate) fn without_quotation(message: &str) -> String {
+    message.split_once(QUOTATION).map_or(message, |(start, _)| start).to_owned()
 }

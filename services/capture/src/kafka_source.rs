@@ -8,13 +8,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::time::Duration;
 
-use odradek_capture_iceberg::{BoxFuture, Error, Position};
+use odradek_capture_iceberg::{BoxFuture, Error};
 use odradek_client::{Client, ClientConfig, Fetched, LeaderConnection, RecordMemory, Subject};
 use odradek_model::{LeaderEpoch, Offset, TopicId, TopicName, TopicPartition};
 use odradek_wire::messages::{FetchPartition, FetchRequest, FetchResponse, FetchTopic, MetadataRequest, PartitionData};
 use odradek_wire::{ErrorCode, requests};
 use tokio::sync::watch;
-use tokio::time::{Instant, timeout};
+use tokio::time::Instant;
 
 use crate::errors::{stopped, unavailable};
 use crate::ports::{Fetch, PartitionRead, Source, Topic};
@@ -23,7 +23,7 @@ use crate::ports::{Fetch, PartitionRead, Source, Topic};
 const RESPONSE_BYTES: i32 = 1 << 20;
 /// How long a leader may take to load records that are known to exist, which a tiered topic reads from its bucket.
 const LOAD_WAIT_MS: i32 = 500;
-/// The timeout of a request for metadata at one broker, and of a commit of the group's offsets.
+/// The timeout of a request for metadata at one broker.
 const SHORT_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long a leader is left out after a failed request, so that the other leaders are read meanwhile.
 const LEADER_BACKOFF: Duration = Duration::from_secs(2);
@@ -49,19 +49,10 @@ pub(crate) struct KafkaSource {
     ends: BTreeMap<i32, Offset>,
     /// The number of calls so far, by which leaders and partitions take turns at being first.
     turn: usize,
-    group: String,
-    /// The offsets that the group is known to have.
-    reported: BTreeMap<TopicPartition, Offset>,
-    has_report_failed: bool,
 }
 
 impl KafkaSource {
-    pub(crate) fn new(
-        topic: TopicName,
-        config: watch::Receiver<ClientConfig>,
-        group: String,
-        memory: RecordMemory,
-    ) -> Self {
+    pub(crate) fn new(topic: TopicName, config: watch::Receiver<ClientConfig>, memory: RecordMemory) -> Self {
         let mut client = Client::unconnected(config.borrow().clone());
         client.set_memory(memory);
         Self {
@@ -74,9 +65,6 @@ impl KafkaSource {
             failures: BTreeMap::new(),
             ends: BTreeMap::new(),
             turn: 0,
-            group,
-            reported: BTreeMap::new(),
-            has_report_failed: false,
         }
     }
 
@@ -241,26 +229,6 @@ impl Source for KafkaSource {
                 }
             }
             reads
-        })
-    }
-
-    fn report<'a>(&'a mut self, position: &'a Position) -> BoxFuture<'a, ()> {
-        Box::pin(async move {
-            let offsets =
-                position.partitions.iter().map(|(partition, at)| (self.name(*partition), at.next_offset)).collect();
-            if offsets == self.reported {
-                return;
-            }
-            match timeout(SHORT_TIMEOUT, self.client.reset_offsets(&self.group, &offsets)).await {
-                Ok(Ok(())) => (self.reported, self.has_report_failed) = (offsets, false),
-                Ok(Err(error)) if !error.is_retriable() && !self.has_report_failed => {
-                    self.has_report_failed = true;
-                    let (topic, group) = (&self.topic, &self.group);
-                    tracing::warn!(%topic, group, %error, "cannot commit offsets; the group will not show the capture's lag");
-                }
-                // The next interval tries again.
-                Ok(Err(_)) | Err(_) => {}
-            }
         })
     }
 }

@@ -19,6 +19,7 @@ mod options;
 mod planted;
 mod ports;
 mod registry_lookup;
+mod reporter;
 mod resume;
 mod service;
 mod session;
@@ -36,5 +37,5 @@ pub use options::{BadRecordPolicy, Destination, FileFormat, Limits, Restart, Res
 pub use planted::PlantedBug;
 pub use ports::{Cursor, Fetch, Lookup, PartitionRead, Ports, SchemaLookup, Source, Topic};
 pub use service::{Capture, Options, Output};
-pub use status::{State, Status, TableStatus};
+pub use status::{Progress, State, Status, TableStatus};
 pub use writer::Writer;

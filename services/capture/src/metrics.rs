@@ -3,6 +3,7 @@
 
 use std::fmt;
 
+use odradek_capture_iceberg::Environment as _;
 use prometheus_client::collector::Collector;
 use prometheus_client::encoding::{DescriptorEncoder, NoLabelSet};
 use prometheus_client::metrics::MetricType;
@@ -10,6 +11,7 @@ use prometheus_client::registry::Registry;
 
 use crate::memory::Memory;
 use crate::status::{State, Status, TableStatus};
+use crate::system::System;
 
 /// The name, the help and the value of a metric with one series for each table.
 type Series<T> = (&'static str, &'static str, fn(&TableStatus) -> T);
@@ -23,7 +25,7 @@ const COUNTERS: [Series<u64>; 6] = [
     ("odradek_capture_divergences", "How often a log has lost records that were read.", |table| table.divergences),
 ];
 
-const GAUGES: [Series<Option<i64>>; 5] = [
+const GAUGES: [Series<Option<i64>>; 9] = [
     ("odradek_capture_waiting", "1 if the table waits for something that is unavailable.", |table| {
         Some((table.state == State::Waiting).into())
     }),
@@ -34,6 +36,20 @@ const GAUGES: [Series<Option<i64>>; 5] = [
     ("odradek_capture_lag_records", "Offsets of the topic behind the table's position.", |table| table.lag),
     ("odradek_capture_last_commit_timestamp_seconds", "Unix time of the last commit.", |table| {
         table.last_commit_ms.map(|time_ms| time_ms / 1000)
+    }),
+    (
+        "odradek_capture_commit_overdue_seconds",
+        "How much longer than its interval a lag has lasted without a commit.",
+        |table| Some(table.progress.commit_due_ms.map_or(0, |due_ms| (System.now_ms() - due_ms).max(0) / 1000)),
+    ),
+    ("odradek_capture_last_bad_record_timestamp_seconds", "Unix time of the last bad record, or 0.", |table| {
+        Some(table.progress.bad_record_ms.unwrap_or(0) / 1000)
+    }),
+    ("odradek_capture_last_gap_timestamp_seconds", "Unix time of the last gap, or 0.", |table| {
+        Some(table.progress.gap_ms.unwrap_or(0) / 1000)
+    }),
+    ("odradek_capture_last_divergence_timestamp_seconds", "Unix time of the last divergence, or 0.", |table| {
+        Some(table.progress.divergence_ms.unwrap_or(0) / 1000)
     }),
 ];
 

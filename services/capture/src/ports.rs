@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::Arc;
 
-use odradek_capture_iceberg::{BoxFuture, Environment, Error, Position};
+use odradek_capture_iceberg::{BoxFuture, Environment, Error};
 use odradek_client::{Fetched, Isolation};
 use odradek_model::{LeaderEpoch, Offset, TopicId};
 use odradek_records::SchemaId;
@@ -84,9 +84,6 @@ pub trait Source: Send {
 
     /// Reads any of the partitions, and does not wait for new records. Over several calls, each partition gets its turn.
     fn fetch<'a>(&'a mut self, fetch: &'a Fetch) -> BoxFuture<'a, BTreeMap<i32, PartitionRead>>;
-
-    /// Publishes the table's position, so that others can show the lag. Nothing depends on its success.
-    fn report<'a>(&'a mut self, position: &'a Position) -> BoxFuture<'a, ()>;
 }
 
 /// What a registry has said about a schema id.

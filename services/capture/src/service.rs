@@ -8,6 +8,7 @@ use axum::Router;
 use axum::http::{HeaderMap, header};
 use axum::response::{IntoResponse as _, Response};
 use axum::routing::get;
+use odradek_admin::table_report::{TableFormat, TableReport};
 use odradek_capture_iceberg::{
     Catalog, Environment as _, Error, ErrorKind, Maintenance, RestCatalog, RestConfig, Storage, StoreCatalog,
 };
@@ -28,6 +29,7 @@ use crate::options::{Destination, FileFormat, TableOptions, ValueFormat};
 use crate::planted::Planted;
 use crate::ports::{Ports, Source as _};
 use crate::registry_lookup::RegistryLookup;
+use crate::reporter::Reporter;
 use crate::sink;
 use crate::status::{State, Status, TableStatus};
 use crate::system::System;
@@ -54,6 +56,19 @@ pub enum Output {
     Files(FileFormat),
 }
 
+impl Output {
+    fn report(&self) -> TableReport {
+        let (format, namespace) = match self {
+            Self::Iceberg { catalog, .. } => {
+                (TableFormat::Iceberg, catalog.as_ref().map(|rest| rest.namespace.clone()))
+            }
+            Self::Files(FileFormat::Parquet) => (TableFormat::Parquet, None),
+            Self::Files(FileFormat::JsonLines) => (TableFormat::JsonLines, None),
+        };
+        TableReport { started_ms: System.now_ms(), format, namespace, ..TableReport::default() }
+    }
+}
+
 /// The settings of a capture.
 pub struct Options {
     /// The brokers and the account. A new value applies to new connections.
@@ -66,7 +81,7 @@ pub struct Options {
     pub output: Output,
     /// The tables, each for another topic.
     pub tables: Vec<TableOptions>,
-    /// The consumer group that shows the lag. The capture never reads its offsets.
+    /// The consumer group that shows the lag and the reports. Its offsets have no effect on the tables.
     pub group: String,
 }
 
@@ -79,6 +94,8 @@ pub struct Capture {
     has_rest_catalog: bool,
     tables: Vec<TableOptions>,
     group: String,
+    /// What the reports of all tables have in common.
+    report: TableReport,
     /// Shared by the sources of all tables.
     responses: RecordMemory,
     /// Shared by all tables, so that only one large schema is parsed at a time.
@@ -93,6 +110,7 @@ impl Capture {
     pub fn new(options: Options) -> Result<Self, Error> {
         let Options { cluster, registry, storage, output, tables, group } = options;
         let has_rest_catalog = matches!(output, Output::Iceberg { catalog: Some(_), .. });
+        let report = output.report();
         let destination = match output {
             Output::Files(format) => Destination::Files { storage: storage.clone(), format },
             Output::Iceberg { catalog, maintenance } => {
@@ -104,11 +122,11 @@ impl Capture {
             }
         };
         let (responses, loader) = (RecordMemory::default(), Loader::default());
-        Ok(Self { cluster, registry, storage, destination, has_rest_catalog, tables, group, responses, loader })
+        Ok(Self { cluster, registry, storage, destination, has_rest_catalog, tables, group, report, responses, loader })
     }
 
     fn source(&self, table: &TableOptions) -> KafkaSource {
-        KafkaSource::new(table.topic.clone(), self.cluster.clone(), self.group.clone(), self.responses.clone())
+        KafkaSource::new(table.topic.clone(), self.cluster.clone(), self.responses.clone())
     }
 
     fn lookup(&self, table: &TableOptions) -> RegistryLookup {
@@ -188,13 +206,16 @@ impl Capture {
             Settings { name: "capture", threads, max_connections: MAX_CONNECTIONS, stop_timeout: STOP_TIMEOUT };
         let (guard, shown, probed) = (Guard::new(&endpoints, Vec::new()), tables.clone(), tables.clone());
         let metrics = metrics::registry(tables.clone(), memory);
+        let reporter =
+            Reporter::new(self.cluster, self.group, self.report, self.tables.into_iter().zip(tables.clone()));
         let server = Server::start(settings, endpoints, move |stop| {
             let tasks: JoinSet<()> = writers.into_iter().map(|writer| supervise(writer, stop.clone())).collect();
+            let ended = tokio::spawn(reporter.run(async move { drop(tasks.join_all().await) }));
             let status = move |headers: HeaderMap| std::future::ready(show_status(&guard, &headers, &shown));
             Service {
                 readiness: Box::new(move || readiness(&probed)),
                 metrics,
-                shutdown: Box::pin(async move { drop(tasks.join_all().await) }),
+                shutdown: Box::pin(async move { drop(ended.await) }),
                 ..Service::new(Router::new().route("/status", get(status)))
             }
         });

@@ -163,14 +163,15 @@ impl<'a> Session<'a> {
         if is_replaced || fatal.is_some() || stop.is_cancelled() {
             self.commit(stop).await?;
             self.show_lag();
-            self.context.ports.source.report(&self.committed).await;
+            if is_replaced {
+                self.context.status.update(|status| status.progress.offsets.clear());
+            }
             self.context.last_failure.clone_from(&fatal);
             return Err(fatal.map_or(End::Outdated, End::Failed));
         }
         if self.has_elapsed(self.last_commit_ms, self.context.options.interval) {
             self.last_commit_ms = self.context.ports.environment.now_ms();
             self.commit(stop).await?;
-            self.context.ports.source.report(&self.committed).await;
             self.is_maintenance_due = true;
         } else if self.events.entries() >= self.context.options.limits.commit_entries {
             self.commit(stop).await?;
@@ -196,7 +197,11 @@ impl<'a> Session<'a> {
             (end - self.committed.partitions.get(partition).map_or(0, |position| position.next_offset)).max(0)
         };
         let lag = (!self.ends.is_empty()).then(|| self.ends.iter().map(behind).sum());
-        self.context.status.update(|status| status.lag = lag);
+        let (now_ms, interval) = (self.context.ports.environment.now_ms(), self.context.options.interval);
+        self.context.status.update(|status| {
+            status.set_position(&self.committed, lag, now_ms + interval.as_millis() as i64);
+            self.events.show_findings(&mut status.progress, now_ms);
+        });
     }
 
     /// Adds new partitions. Returns whether another topic has the name now.

@@ -1,10 +1,11 @@
 // SPDX-License-Identifier: Apache-2.0
 //! What a writer reports about its table.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use odradek_capture_iceberg::{Error, ErrorKind};
-use odradek_model::TopicName;
+use odradek_capture_iceberg::{Error, ErrorKind, Position};
+use odradek_model::{Offset, TopicName};
 use parking_lot::Mutex;
 use serde::Serialize;
 
@@ -58,6 +59,35 @@ pub struct TableStatus {
     pub last_divergence: Option<String>,
     /// Why the last maintenance has failed. Rows are still committed.
     pub maintenance_error: Option<String>,
+    /// What only the reports and the metrics need.
+    #[serde(skip)]
+    pub progress: Progress,
+}
+
+/// How far a table is, and what its writer has found. The times are Unix times in milliseconds.
+#[derive(Clone, Debug, Default)]
+pub struct Progress {
+    /// The next offset of each partition behind the committed rows. It is empty while the position is unknown.
+    pub offsets: BTreeMap<i32, Offset>,
+    /// When the table should commit at the latest, if it has a lag.
+    pub commit_due_ms: Option<i64>,
+    /// When a commit last contained a bad record, or the writer last had one that was not committed yet.
+    pub bad_record_ms: Option<i64>,
+    /// The same for a gap.
+    pub gap_ms: Option<i64>,
+    /// The same for a divergence.
+    pub divergence_ms: Option<i64>,
+}
+
+impl TableStatus {
+    /// A lag that is new, or that is left after a commit, makes a commit due at `due_ms`.
+    pub(crate) fn set_position(&mut self, committed: &Position, lag: Option<i64>, due_ms: i64) {
+        self.lag = lag;
+        self.progress.offsets = committed.partitions.iter().map(|(index, at)| (*index, at.next_offset)).collect();
+        if let Some(lag) = lag {
+            self.progress.commit_due_ms = (lag > 0).then(|| self.progress.commit_due_ms.unwrap_or(due_ms));
+        }
+    }
 }
 
 /// The current status of a table. Clones share it.

@@ -12,6 +12,7 @@ use odradek_registry_formats::Format;
 use serde_json::{Value, json};
 
 use super::{SMALL_CLUSTER, frame, spawn, wait_for, wait_until_caught_up};
+use crate::http::Console;
 use crate::process::{BINARY, Dev};
 use crate::terminal::{PROGRAMS, Terminal};
 use crate::{ONE_OFFSETS_PARTITION, assert_has};
@@ -103,7 +104,27 @@ fn the_printed_query_works_before_and_after_the_first_record() -> Result<()> {
     let query = format!("duckdb -c \"{}\"", dev.ready["captureQueries"][0].as_str().context("no query")?);
     assert_has(&terminal.run(&query)?, "_kafka");
     dev.ok_with(&["produce", "logs", "--create"], b"{\"level\": \"surprising\"}\n");
-    wait_for_output(&mut terminal, &query, |printed| printed.contains("surprising").then_some(()).context("no row"))
+    wait_for_output(&mut terminal, &query, |printed| printed.contains("surprising").then_some(()).context("no row"))?;
+
+    // The console has the same query, and one for each format of plain files.
+    let folder = TestFolder::create()?;
+    let start = |format| {
+        let arguments = ["logs:json", "--interval=200ms", "--format", format, "--group", format];
+        spawn(&dev, &format!("{}/{format}", folder.path().display()), &arguments)
+    };
+    let mut writers = [start("parquet")?, start("json-lines")?];
+    writers.iter_mut().try_for_each(|writer| wait_until_caught_up(writer).map(drop))?;
+    let queries = eventually(TIMEOUT, || {
+        let page = Console::of(&dev).get("/topics/logs/tables", "").body.replace("&#39;", "'");
+        let queries = page.split("<pre>").skip(1).filter_map(|rest| Some(rest.split_once("</pre>")?.0.to_owned()));
+        <[String; 3]>::try_from(Vec::from_iter(queries)).ok().context(page)
+    })?;
+    assert!(queries.iter().any(|query| dev.ready["captureQueries"][0] == **query), "{queries:?}");
+    assert_eq!(
+        terminal.run(&format!("duckdb -c \"{}\"", queries.join("\"; duckdb -c \"")))?.matches("surprising").count(),
+        3
+    );
+    Ok(())
 }
 
 #[test]

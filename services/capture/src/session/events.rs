@@ -7,7 +7,7 @@ use std::ops::Range;
 use odradek_model::Offset;
 
 use crate::sink::Summary;
-use crate::status::TableStatus;
+use crate::status::{Progress, TableStatus};
 
 #[derive(Debug, Default)]
 pub(super) struct Events {
@@ -39,7 +39,22 @@ impl Events {
         entries.into_iter().filter(|(_, text)| !text.is_empty()).map(|(key, text)| (key.to_owned(), text)).collect()
     }
 
+    /// Lets alerts fire before the commit, which may be hours away, or be the last act of the process.
+    pub(super) fn show_findings(&self, progress: &mut Progress, now_ms: i64) {
+        for (is_found, time_ms) in [
+            (self.bad_records > 0, &mut progress.bad_record_ms),
+            (!self.gaps.is_empty(), &mut progress.gap_ms),
+            (!self.divergences.is_empty(), &mut progress.divergence_ms),
+        ] {
+            if is_found {
+                *time_ms = Some(now_ms);
+            }
+        }
+    }
+
     pub(super) fn count_commit(mut self, status: &mut TableStatus, now_ms: i64) {
+        self.show_findings(&mut status.progress, now_ms);
+        status.progress.commit_due_ms = None;
         status.last_commit_ms = Some(now_ms);
         status.commits += 1;
         status.rows += self.rows;

@@ -11,6 +11,7 @@ use odradek_records::SchemaId;
 use super::events::Events;
 use crate::buffers::Buffers;
 use crate::decoder::{Decision, Decoder, MAX_LOOKUPS, Wanted};
+use crate::errors::with_quotation;
 use crate::options::{BadRecordPolicy, TableOptions};
 use crate::resume::hash;
 
@@ -101,18 +102,17 @@ impl Intake<'_> {
             }
         };
         let Err(BadRecord(reason)) = outcome else { return Ok(()) };
-        let description = format!("partition {partition}, offset {}: {reason}", record.offset);
+        let place = format!("partition {partition}, offset {}", record.offset);
         match self.options.on_bad_record {
             BadRecordPolicy::Keep => self.buffers.append(period, self.columns, |rows| rows.append_bad(&row, &reason)),
             BadRecordPolicy::Skip => {}
             BadRecordPolicy::Stop => {
-                return Err(Need::Stop(format!(
-                    "bad record at {description}; to continue behind it, pass --on-bad-record=keep or --on-bad-record=skip"
-                )));
+                let advice = "to continue behind it, pass --on-bad-record=keep or --on-bad-record=skip";
+                return Err(Need::Stop(with_quotation(&format!("bad record at {place}; {advice}"), &reason)));
             }
         }
         self.events.bad_records += 1;
-        self.events.last_bad_record = Some(description);
+        self.events.last_bad_record = Some(format!("{place}: {reason}"));
         Ok(())
     }
 

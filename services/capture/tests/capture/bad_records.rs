@@ -30,7 +30,7 @@ async fn bad_records_are_kept_or_skipped_or_stop_the_table() {
         let status = writer.status();
         assert_eq!((&errors(&world).await[..], status.bad_records, status.state), (rows, bad_records, state));
         let text = status.reason.or(status.last_bad_record).unwrap();
-        assert!(text.contains(if state == State::Stopped { "offset 1: " } else { "offset 3: " }), "{text}");
+        assert!(text.contains(if state == State::Stopped { "offset 1; " } else { "offset 3: " }), "{text}");
     }
 }
 

@@ -6,6 +6,7 @@ mod bad_records;
 mod limits;
 mod plain_files;
 mod position;
+mod progress;
 mod simulation;
 mod topic;
 mod world;

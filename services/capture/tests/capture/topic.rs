@@ -5,9 +5,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use odradek_capture::{
-    BoxFuture, Error, ErrorKind, Fetch, Lookup, PartitionRead, Position, SchemaLookup, Source, Topic,
-};
+use odradek_capture::{BoxFuture, Error, ErrorKind, Fetch, Lookup, PartitionRead, SchemaLookup, Source, Topic};
 use odradek_client::Fetched;
 use odradek_model::{TopicId, TopicName, TopicPartition};
 use odradek_records::{BatchBuilder, BatchOptions, SchemaId};
@@ -113,10 +111,6 @@ impl Source for TestTopic {
             (partition, log.map_or_else(unknown, |log| log.read(partition, cursor.offset, cursor.last_epoch)))
         });
         Box::pin(std::future::ready(reads.collect()))
-    }
-
-    fn report<'a>(&'a mut self, _position: &'a Position) -> BoxFuture<'a, ()> {
-        Box::pin(async {})
     }
 }
 

@@ -11,8 +11,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use odradek_capture::{
-    BoxFuture, Catalog, Environment, Error, ErrorKind, Fetch, Lookup, PartitionRead, Position, SchemaLookup, Source,
-    Topic,
+    BoxFuture, Catalog, Environment, Error, ErrorKind, Fetch, Lookup, PartitionRead, SchemaLookup, Source, Topic,
 };
 use odradek_capture_iceberg::{NewTable, Requirement, TableMetadata, Update};
 use odradek_objects::{
@@ -334,10 +333,6 @@ impl Source for Link {
             let failed = |partition: &i32| (*partition, PartitionRead::Failed(Timeout.into()));
             self.read(Service::Brokers, respond).await.unwrap_or_else(|_| fetch.cursors.keys().map(failed).collect())
         })
-    }
-
-    fn report<'a>(&'a mut self, _: &'a Position) -> BoxFuture<'a, ()> {
-        Box::pin(self.travel(4))
     }
 }
 
