@@ -588,6 +588,88 @@ spec:
       annotations:
         summary: "Not all instances of the REST proxy of Cluster {{ $labels.name }} run with its spec."
         runbook_url: docs/guides/alerts.md#odradekrestproxynotready
+  # Without the labels of the capture's pod, so that an alert continues when the pod is replaced.
+  - name: odradek-capture
+    rules:
+    # A capture ends when all its tables have stopped, usually before a scrape has seen that.
+    - alert: OdradekCaptureDown
+      expr: max by (namespace, capture) (avg_over_time(up{container="capture",capture!=""}[5m])) < 0.5
+      for: 5m
+      labels:
+        severity: warning
+      annotations:
+        summary: "Capture {{ $labels.capture }} in namespace {{ $labels.namespace }} does not run, or keeps restarting."
+        runbook_url: docs/guides/alerts.md#odradekcapturedown
+    # The range keeps the alert through a restart of the capture.
+    - alert: OdradekTableStopped
+      expr: max by (namespace, capture, topic) (max_over_time(odradek_capture_stopped[2m])) > 0
+      for: 5m
+      labels:
+        severity: critical
+      annotations:
+        summary: "Capture {{ $labels.capture }} has stopped the table of topic {{ $labels.topic }}."
+        runbook_url: docs/guides/alerts.md#odradektablestopped
+    # A waiting table does not know its lag, so the lag is no condition.
+    - alert: OdradekTableWaiting
+      expr: max by (namespace, capture, topic) (max_over_time(odradek_capture_waiting[2m])) > 0
+      for: 15m
+      labels:
+        severity: warning
+      annotations:
+        summary: "The table of topic {{ $labels.topic }} in capture {{ $labels.capture }} waits for something that is unavailable."
+        runbook_url: docs/guides/alerts.md#odradektablewaiting
+    # The capture subtracts the interval, and an idle table is never overdue. The two alerts above name a cause, so they take precedence.
+    - alert: OdradekTableCommitOverdue
+      expr: |
+        max by (namespace, capture, topic) (odradek_capture_commit_overdue_seconds) > 900
+        unless max by (namespace, capture, topic) (odradek_capture_stopped + odradek_capture_waiting) > 0
+      for: 5m
+      labels:
+        severity: warning
+      annotations:
+        summary: "The table of topic {{ $labels.topic }} in capture {{ $labels.capture }} has a lag, and its commit is overdue."
+        runbook_url: docs/guides/alerts.md#odradektablecommitoverdue
+    # This alert and the next two use the time of the event. A counter could rise before the first scrape of a new process, where
+    # increase() misses it, and rises only at the commit, which may be 12 hours away. The range outlasts a restart.
+    - alert: OdradekTableGap
+      expr: |
+        time() - max by (namespace, capture, topic) (
+          max_over_time(odradek_capture_last_gap_timestamp_seconds[1h])
+        ) < 3600
+      labels:
+        severity: critical
+      annotations:
+        summary: "Records of topic {{ $labels.topic }} were deleted before capture {{ $labels.capture }} had read them."
+        runbook_url: docs/guides/alerts.md#odradektablegap
+    - alert: OdradekTableDiverged
+      expr: |
+        time() - max by (namespace, capture, topic) (
+          max_over_time(odradek_capture_last_divergence_timestamp_seconds[1h])
+        ) < 3600
+      labels:
+        severity: critical
+      annotations:
+        summary: "Topic {{ $labels.topic }} has lost records that capture {{ $labels.capture }} had already read."
+        runbook_url: docs/guides/alerts.md#odradektablediverged
+    - alert: OdradekTableBadRecords
+      expr: |
+        time() - max by (namespace, capture, topic) (
+          max_over_time(odradek_capture_last_bad_record_timestamp_seconds[1h])
+        ) < 3600
+      labels:
+        severity: warning
+      annotations:
+        summary: "Capture {{ $labels.capture }} cannot decode records of topic {{ $labels.topic }}."
+        runbook_url: docs/guides/alerts.md#odradektablebadrecords
+    # A failure lasts until the next attempt, one interval later.
+    - alert: OdradekTableMaintenanceFails
+      expr: max by (namespace, capture, topic) (odradek_capture_maintenance_failed) > 0
+      for: 1h
+      labels:
+        severity: warning
+      annotations:
+        summary: "Capture {{ $labels.capture }} cannot maintain the table of topic {{ $labels.topic }}."
+        runbook_url: docs/guides/alerts.md#odradektablemaintenancefails
   # The signal for autoscalers: docs/guides/autoscaling.md explains it; tests/monitoring/tests/autoscaling.yaml tests it.
   - name: odradek-autoscaling
     rules:
@@ -797,6 +879,48 @@ data:
         {"datasource":{"type":"prometheus","uid":"${datasource}"},"description":"A reconciliation mostly waits for the API server and the brokers.","fieldConfig":{"defaults":{"min":0,"unit":"s"},"overrides":[]},"gridPos":{"h":8,"w":8,"x":16,"y":33},"id":18,"options":{"legend":{"calcs":[],"displayMode":"list","placement":"bottom","showLegend":true},"tooltip":{"mode":"multi","sort":"desc"}},"targets":[{"datasource":{"type":"prometheus","uid":"${datasource}"},"expr":"histogram_quantile(0.99, sum by (kind, le) (rate(odradek_operator_reconcile_duration_seconds_bucket[$__rate_interval])))","format":"time_series","instant":false,"legendFormat":"{{kind}}","range":true,"refId":"A"}],"title":"Duration, 99th percentile","type":"timeseries"},
         {"datasource":{"type":"prometheus","uid":"${datasource}"},"description":"Objects that the operator has created, changed or deleted. Steady writes mean that another program changes them back.","fieldConfig":{"defaults":{"min":0,"unit":"ops"},"overrides":[]},"gridPos":{"h":8,"w":12,"x":0,"y":41},"id":19,"options":{"legend":{"calcs":[],"displayMode":"list","placement":"bottom","showLegend":true},"tooltip":{"mode":"multi","sort":"desc"}},"targets":[{"datasource":{"type":"prometheus","uid":"${datasource}"},"expr":"sum by (kind) (rate(odradek_operator_writes_total[$__rate_interval]))","format":"time_series","instant":false,"legendFormat":"{{kind}}","range":true,"refId":"A"}],"title":"Writes","type":"timeseries"},
         {"datasource":{"type":"prometheus","uid":"${datasource}"},"description":"It also rises for a kind whose last resource was deleted.","fieldConfig":{"defaults":{"min":0,"unit":"s"},"overrides":[]},"gridPos":{"h":8,"w":12,"x":12,"y":41},"id":20,"options":{"legend":{"calcs":[],"displayMode":"list","placement":"bottom","showLegend":true},"tooltip":{"mode":"multi","sort":"desc"}},"targets":[{"datasource":{"type":"prometheus","uid":"${datasource}"},"expr":"time() - max by (kind) (odradek_operator_last_success_timestamp_seconds)","format":"time_series","instant":false,"legendFormat":"{{kind}}","range":true,"refId":"A"}],"title":"Time since the last success","type":"timeseries"}
+      ]
+    }
+---
+apiVersion: v1
+kind: ConfigMap
+metadata:
+  name: odradek-operator-dashboard-tables
+  namespace: odradek-system
+  labels:
+    app.kubernetes.io/name: odradek-operator
+    app.kubernetes.io/instance: odradek-operator
+    app.kubernetes.io/part-of: odradek
+    grafana_dashboard: "1"
+data:
+  odradek-tables.json: |
+    {
+      "annotations": {"list":[]},
+      "description": "The tables of one capture, how far they are behind, and what they have missed.",
+      "graphTooltip": 1,
+      "links": [{"asDropdown":false,"icon":"external link","includeVars":true,"keepTime":true,"tags":["odradek"],"targetBlank":false,"title":"Odradek","tooltip":"","type":"dashboards"}],
+      "refresh": "1m",
+      "schemaVersion": 39,
+      "tags": ["odradek"],
+      "templating": {"list":[{"label":"data source","name":"datasource","query":"prometheus","type":"datasource"},{"datasource":{"type":"prometheus","uid":"${datasource}"},"includeAll":false,"multi":false,"name":"namespace","query":"label_values(odradek_capture_buffered_bytes, namespace)","refresh":2,"sort":1,"type":"query"},{"datasource":{"type":"prometheus","uid":"${datasource}"},"includeAll":false,"multi":false,"name":"capture","query":"label_values(odradek_capture_buffered_bytes{namespace=\"$namespace\"}, capture)","refresh":2,"sort":1,"type":"query"},{"allValue":".+","current":{"text":"All","value":"$__all"},"datasource":{"type":"prometheus","uid":"${datasource}"},"includeAll":true,"multi":true,"name":"topic","query":"label_values(odradek_capture_stopped{namespace=\"$namespace\",capture=\"$capture\"}, topic)","refresh":2,"sort":1,"type":"query"}]},
+      "time": {"from":"now-3h","to":"now"},
+      "title": "Odradek / Tables",
+      "uid": "odradek-tables",
+      "panels": [
+        {"collapsed":false,"gridPos":{"h":1,"w":24,"x":0,"y":0},"id":1,"panels":[],"title":"Overview","type":"row"},
+        {"datasource":{"type":"prometheus","uid":"${datasource}"},"description":"Selected tables.","fieldConfig":{"defaults":{"thresholds":{"mode":"absolute","steps":[{"color":"text","value":null}]},"unit":"short"},"overrides":[]},"gridPos":{"h":4,"w":4,"x":0,"y":1},"id":2,"targets":[{"datasource":{"type":"prometheus","uid":"${datasource}"},"expr":"count(count by (topic) (odradek_capture_stopped{namespace=\"$namespace\",capture=\"$capture\",topic=~\"$topic\"}))","format":"time_series","instant":true,"legendFormat":"","range":false,"refId":"A"}],"title":"Tables","type":"stat"},
+        {"datasource":{"type":"prometheus","uid":"${datasource}"},"description":"Tables that need a person. The page Tables of the console gives the reason.","fieldConfig":{"defaults":{"thresholds":{"mode":"absolute","steps":[{"color":"red","value":null},{"color":"green","value":0},{"color":"red","value":1}]},"unit":"short"},"overrides":[]},"gridPos":{"h":4,"w":4,"x":4,"y":1},"id":3,"targets":[{"datasource":{"type":"prometheus","uid":"${datasource}"},"expr":"sum(odradek_capture_stopped{namespace=\"$namespace\",capture=\"$capture\",topic=~\"$topic\"})","format":"time_series","instant":true,"legendFormat":"","range":false,"refId":"A"}],"title":"Stopped","type":"stat"},
+        {"datasource":{"type":"prometheus","uid":"${datasource}"},"description":"Tables that wait for the brokers, the registry, the store or the catalog.","fieldConfig":{"defaults":{"thresholds":{"mode":"absolute","steps":[{"color":"orange","value":null},{"color":"green","value":0},{"color":"orange","value":1}]},"unit":"short"},"overrides":[]},"gridPos":{"h":4,"w":4,"x":8,"y":1},"id":4,"targets":[{"datasource":{"type":"prometheus","uid":"${datasource}"},"expr":"sum(odradek_capture_waiting{namespace=\"$namespace\",capture=\"$capture\",topic=~\"$topic\"})","format":"time_series","instant":true,"legendFormat":"","range":false,"refId":"A"}],"title":"Waiting","type":"stat"},
+        {"datasource":{"type":"prometheus","uid":"${datasource}"},"description":"Tables whose last maintenance has failed.","fieldConfig":{"defaults":{"thresholds":{"mode":"absolute","steps":[{"color":"orange","value":null},{"color":"green","value":0},{"color":"orange","value":1}]},"unit":"short"},"overrides":[]},"gridPos":{"h":4,"w":4,"x":12,"y":1},"id":5,"targets":[{"datasource":{"type":"prometheus","uid":"${datasource}"},"expr":"sum(odradek_capture_maintenance_failed{namespace=\"$namespace\",capture=\"$capture\",topic=~\"$topic\"})","format":"time_series","instant":true,"legendFormat":"","range":false,"refId":"A"}],"title":"Failed maintenance","type":"stat"},
+        {"datasource":{"type":"prometheus","uid":"${datasource}"},"description":"How often records were deleted before the capture had read them, since its start.","fieldConfig":{"defaults":{"thresholds":{"mode":"absolute","steps":[{"color":"red","value":null},{"color":"green","value":0},{"color":"red","value":1}]},"unit":"short"},"overrides":[]},"gridPos":{"h":4,"w":4,"x":16,"y":1},"id":6,"targets":[{"datasource":{"type":"prometheus","uid":"${datasource}"},"expr":"sum(odradek_capture_gaps_total{namespace=\"$namespace\",capture=\"$capture\",topic=~\"$topic\"})","format":"time_series","instant":true,"legendFormat":"","range":false,"refId":"A"}],"title":"Gaps","type":"stat"},
+        {"datasource":{"type":"prometheus","uid":"${datasource}"},"description":"How often a partition has lost records that the capture had read, since its start.","fieldConfig":{"defaults":{"thresholds":{"mode":"absolute","steps":[{"color":"red","value":null},{"color":"green","value":0},{"color":"red","value":1}]},"unit":"short"},"overrides":[]},"gridPos":{"h":4,"w":4,"x":20,"y":1},"id":7,"targets":[{"datasource":{"type":"prometheus","uid":"${datasource}"},"expr":"sum(odradek_capture_divergences_total{namespace=\"$namespace\",capture=\"$capture\",topic=~\"$topic\"})","format":"time_series","instant":true,"legendFormat":"","range":false,"refId":"A"}],"title":"Divergences","type":"stat"},
+        {"collapsed":false,"gridPos":{"h":1,"w":24,"x":0,"y":5},"id":8,"panels":[],"title":"Progress","type":"row"},
+        {"datasource":{"type":"prometheus","uid":"${datasource}"},"description":"Offsets that are not in the table yet. The lag grows during each interval, and falls at each commit. The 20 largest.","fieldConfig":{"defaults":{"min":0,"unit":"short"},"overrides":[]},"gridPos":{"h":8,"w":8,"x":0,"y":6},"id":9,"options":{"legend":{"calcs":[],"displayMode":"list","placement":"bottom","showLegend":true},"tooltip":{"mode":"multi","sort":"desc"}},"targets":[{"datasource":{"type":"prometheus","uid":"${datasource}"},"expr":"topk(20, max by (topic) (odradek_capture_lag_records{namespace=\"$namespace\",capture=\"$capture\",topic=~\"$topic\"}))","format":"time_series","instant":false,"legendFormat":"{{topic}}","range":true,"refId":"A"}],"title":"Lag","type":"timeseries"},
+        {"datasource":{"type":"prometheus","uid":"${datasource}"},"description":"How much longer than its interval a table has had a lag without a commit. The 20 largest.","fieldConfig":{"defaults":{"min":0,"unit":"s"},"overrides":[]},"gridPos":{"h":8,"w":8,"x":8,"y":6},"id":10,"options":{"legend":{"calcs":[],"displayMode":"list","placement":"bottom","showLegend":true},"tooltip":{"mode":"multi","sort":"desc"}},"targets":[{"datasource":{"type":"prometheus","uid":"${datasource}"},"expr":"topk(20, max by (topic) (odradek_capture_commit_overdue_seconds{namespace=\"$namespace\",capture=\"$capture\",topic=~\"$topic\"}))","format":"time_series","instant":false,"legendFormat":"{{topic}}","range":true,"refId":"A"}],"title":"Overdue commit","type":"timeseries"},
+        {"datasource":{"type":"prometheus","uid":"${datasource}"},"description":"Rows count at their commit. The 20 busiest tables.","fieldConfig":{"defaults":{"min":0,"unit":"cps"},"overrides":[]},"gridPos":{"h":8,"w":8,"x":16,"y":6},"id":11,"options":{"legend":{"calcs":[],"displayMode":"list","placement":"bottom","showLegend":true},"tooltip":{"mode":"multi","sort":"desc"}},"targets":[{"datasource":{"type":"prometheus","uid":"${datasource}"},"expr":"topk(20, sum by (topic) (rate(odradek_capture_rows_total{namespace=\"$namespace\",capture=\"$capture\",topic=~\"$topic\"}[$__rate_interval])))","format":"time_series","instant":false,"legendFormat":"{{topic}}","range":true,"refId":"A"}],"title":"Rows","type":"timeseries"},
+        {"datasource":{"type":"prometheus","uid":"${datasource}"},"description":"Records that could not be decoded. The 20 tables with the most.","fieldConfig":{"defaults":{"min":0,"unit":"cps"},"overrides":[]},"gridPos":{"h":8,"w":8,"x":0,"y":14},"id":12,"options":{"legend":{"calcs":[],"displayMode":"list","placement":"bottom","showLegend":true},"tooltip":{"mode":"multi","sort":"desc"}},"targets":[{"datasource":{"type":"prometheus","uid":"${datasource}"},"expr":"topk(20, sum by (topic) (rate(odradek_capture_bad_records_total{namespace=\"$namespace\",capture=\"$capture\",topic=~\"$topic\"}[$__rate_interval])))","format":"time_series","instant":false,"legendFormat":"{{topic}}","range":true,"refId":"A"}],"title":"Bad records","type":"timeseries"},
+        {"datasource":{"type":"prometheus","uid":"${datasource}"},"description":"Of all selected tables. An idle table has none.","fieldConfig":{"defaults":{"min":0,"unit":"ops"},"overrides":[]},"gridPos":{"h":8,"w":8,"x":8,"y":14},"id":13,"options":{"legend":{"calcs":[],"displayMode":"list","placement":"bottom","showLegend":true},"tooltip":{"mode":"multi","sort":"desc"}},"targets":[{"datasource":{"type":"prometheus","uid":"${datasource}"},"expr":"sum(rate(odradek_capture_commits_total{namespace=\"$namespace\",capture=\"$capture\",topic=~\"$topic\"}[$__rate_interval]))","format":"time_series","instant":false,"legendFormat":"commits","range":true,"refId":"A"}],"title":"Commits","type":"timeseries"},
+        {"datasource":{"type":"prometheus","uid":"${datasource}"},"description":"Memory of the rows that are not in a file yet, for all tables of the capture.","fieldConfig":{"defaults":{"min":0,"unit":"bytes"},"overrides":[]},"gridPos":{"h":8,"w":8,"x":16,"y":14},"id":14,"options":{"legend":{"calcs":[],"displayMode":"list","placement":"bottom","showLegend":true},"tooltip":{"mode":"multi","sort":"desc"}},"targets":[{"datasource":{"type":"prometheus","uid":"${datasource}"},"expr":"odradek_capture_buffered_bytes{namespace=\"$namespace\",capture=\"$capture\"}","format":"time_series","instant":false,"legendFormat":"{{instance}}","range":true,"refId":"A"}],"title":"Buffered rows","type":"timeseries"}
       ]
     }
 ---

@@ -496,6 +496,88 @@ groups:
     annotations:
       summary: "Not all instances of the REST proxy of Cluster {{ $labels.name }} run with its spec."
       runbook_url: docs/guides/alerts.md#odradekrestproxynotready
+# Without the labels of the capture's pod, so that an alert continues when the pod is replaced.
+- name: odradek-capture
+  rules:
+  # A capture ends when all its tables have stopped, usually before a scrape has seen that.
+  - alert: OdradekCaptureDown
+    expr: max by (namespace, capture) (avg_over_time(up{container="capture",capture!=""}[5m])) < 0.5
+    for: 5m
+    labels:
+      severity: warning
+    annotations:
+      summary: "Capture {{ $labels.capture }} in namespace {{ $labels.namespace }} does not run, or keeps restarting."
+      runbook_url: docs/guides/alerts.md#odradekcapturedown
+  # The range keeps the alert through a restart of the capture.
+  - alert: OdradekTableStopped
+    expr: max by (namespace, capture, topic) (max_over_time(odradek_capture_stopped[2m])) > 0
+    for: 5m
+    labels:
+      severity: critical
+    annotations:
+      summary: "Capture {{ $labels.capture }} has stopped the table of topic {{ $labels.topic }}."
+      runbook_url: docs/guides/alerts.md#odradektablestopped
+  # A waiting table does not know its lag, so the lag is no condition.
+  - alert: OdradekTableWaiting
+    expr: max by (namespace, capture, topic) (max_over_time(odradek_capture_waiting[2m])) > 0
+    for: 15m
+    labels:
+      severity: warning
+    annotations:
+      summary: "The table of topic {{ $labels.topic }} in capture {{ $labels.capture }} waits for something that is unavailable."
+      runbook_url: docs/guides/alerts.md#odradektablewaiting
+  # The capture subtracts the interval, and an idle table is never overdue. The two alerts above name a cause, so they take precedence.
+  - alert: OdradekTableCommitOverdue
+    expr: |
+      max by (namespace, capture, topic) (odradek_capture_commit_overdue_seconds) > 900
+      unless max by (namespace, capture, topic) (odradek_capture_stopped + odradek_capture_waiting) > 0
+    for: 5m
+    labels:
+      severity: warning
+    annotations:
+      summary: "The table of topic {{ $labels.topic }} in capture {{ $labels.capture }} has a lag, and its commit is overdue."
+      runbook_url: docs/guides/alerts.md#odradektablecommitoverdue
+  # This alert and the next two use the time of the event. A counter could rise before the first scrape of a new process, where
+  # increase() misses it, and rises only at the commit, which may be 12 hours away. The range outlasts a restart.
+  - alert: OdradekTableGap
+    expr: |
+      time() - max by (namespace, capture, topic) (
+        max_over_time(odradek_capture_last_gap_timestamp_seconds[1h])
+      ) < 3600
+    labels:
+      severity: critical
+    annotations:
+      summary: "Records of topic {{ $labels.topic }} were deleted before capture {{ $labels.capture }} had read them."
+      runbook_url: docs/guides/alerts.md#odradektablegap
+  - alert: OdradekTableDiverged
+    expr: |
+      time() - max by (namespace, capture, topic) (
+        max_over_time(odradek_capture_last_divergence_timestamp_seconds[1h])
+      ) < 3600
+    labels:
+      severity: critical
+    annotations:
+      summary: "Topic {{ $labels.topic }} has lost records that capture {{ $labels.capture }} had already read."
+      runbook_url: docs/guides/alerts.md#odradektablediverged
+  - alert: OdradekTableBadRecords
+    expr: |
+      time() - max by (namespace, capture, topic) (
+        max_over_time(odradek_capture_last_bad_record_timestamp_seconds[1h])
+      ) < 3600
+    labels:
+      severity: warning
+    annotations:
+      summary: "Capture {{ $labels.capture }} cannot decode records of topic {{ $labels.topic }}."
+      runbook_url: docs/guides/alerts.md#odradektablebadrecords
+  # A failure lasts until the next attempt, one interval later.
+  - alert: OdradekTableMaintenanceFails
+    expr: max by (namespace, capture, topic) (odradek_capture_maintenance_failed) > 0
+    for: 1h
+    labels:
+      severity: warning
+    annotations:
+      summary: "Capture {{ $labels.capture }} cannot maintain the table of topic {{ $labels.topic }}."
+      runbook_url: docs/guides/alerts.md#odradektablemaintenancefails
 # The signal for autoscalers: docs/guides/autoscaling.md explains it; tests/monitoring/tests/autoscaling.yaml tests it.
 - name: odradek-autoscaling
   rules:

@@ -1042,3 +1042,137 @@ tests:
       exp_annotations:
         summary: A broker of Cluster bad stays above 1.5 times the mean load.
         runbook_url: docs/guides/alerts.md#odradekloaduneven
+
+- name: a capture keeps restarting, and another one restarts once
+  interval: 1m
+  input_series:
+  - {series: 'up{namespace="shop",container="capture",capture="bad"}', values: 0x4 1 0x10}
+  - {series: 'up{namespace="shop",container="capture",capture="good"}', values: 1x4 0x2 1x8}
+  alert_rule_test:
+  - {alertname: OdradekCaptureDown, eval_time: 4m, exp_alerts: []}
+  - alertname: OdradekCaptureDown
+    eval_time: 5m
+    exp_alerts:
+    - exp_labels: {severity: warning, namespace: shop, capture: bad}
+      exp_annotations:
+        summary: Capture bad in namespace shop does not run, or keeps restarting.
+        runbook_url: docs/guides/alerts.md#odradekcapturedown
+  - alertname: OdradekCaptureDown
+    eval_time: 9m
+    exp_alerts:
+    - exp_labels: {severity: warning, namespace: shop, capture: bad}
+      exp_annotations:
+        summary: Capture bad in namespace shop does not run, or keeps restarting.
+        runbook_url: docs/guides/alerts.md#odradekcapturedown
+
+- name: tables stop or wait for long, or only for a moment
+  interval: 1m
+  input_series:
+  - {series: 'odradek_capture_stopped{capture="lake",topic="bad",instance="a"}', values: 1x2 stale}
+  - {series: 'odradek_capture_stopped{capture="lake",topic="bad",instance="b"}', values: _x3 0 1x20}
+  - {series: 'odradek_capture_stopped{capture="lake",topic="good"}', values: 1x1 0x20}
+  - {series: 'odradek_capture_waiting{capture="lake",topic="bad"}', values: 1x7 0 1x10}
+  - {series: 'odradek_capture_waiting{capture="lake",topic="good"}', values: 1x9 0x10}
+  alert_rule_test:
+  - {alertname: OdradekTableStopped, eval_time: 4m, exp_alerts: []}
+  - alertname: OdradekTableStopped
+    eval_time: 5m
+    exp_alerts:
+    - exp_labels: {severity: critical, capture: lake, topic: bad}
+      exp_annotations:
+        summary: Capture lake has stopped the table of topic bad.
+        runbook_url: docs/guides/alerts.md#odradektablestopped
+  - {alertname: OdradekTableWaiting, eval_time: 14m, exp_alerts: []}
+  - alertname: OdradekTableWaiting
+    eval_time: 15m
+    exp_alerts:
+    - exp_labels: {severity: warning, capture: lake, topic: bad}
+      exp_annotations:
+        summary: The table of topic bad in capture lake waits for something that is unavailable.
+        runbook_url: docs/guides/alerts.md#odradektablewaiting
+
+- name: a commit is overdue without a known cause, with one, or only briefly
+  interval: 1m
+  input_series:
+  - {series: 'odradek_capture_commit_overdue_seconds{capture="lake",topic="bad"}', values: 0+60x30}
+  - {series: 'odradek_capture_commit_overdue_seconds{capture="lake",topic="waiting"}', values: 0+60x30}
+  - {series: 'odradek_capture_commit_overdue_seconds{capture="lake",topic="good"}', values: 0+60x17 0x12}
+  - {series: 'odradek_capture_stopped{capture="lake",topic="bad"}', values: 0x30}
+  - {series: 'odradek_capture_waiting{capture="lake",topic="bad"}', values: 0x30}
+  - {series: 'odradek_capture_stopped{capture="lake",topic="waiting"}', values: 0x30}
+  - {series: 'odradek_capture_waiting{capture="lake",topic="waiting"}', values: 1x30}
+  alert_rule_test:
+  - {alertname: OdradekTableCommitOverdue, eval_time: 20m, exp_alerts: []}
+  - alertname: OdradekTableCommitOverdue
+    eval_time: 21m
+    exp_alerts:
+    - exp_labels: {severity: warning, capture: lake, topic: bad}
+      exp_annotations:
+        summary: The table of topic bad in capture lake has a lag, and its commit is overdue.
+        runbook_url: docs/guides/alerts.md#odradektablecommitoverdue
+
+- name: a gap is found before the first scrape, and the capture restarts soon after
+  interval: 1m
+  input_series:
+  - {series: 'odradek_capture_last_gap_timestamp_seconds{capture="lake",topic="bad",instance="a"}', values: _x120 7190x1 stale}
+  - {series: 'odradek_capture_last_gap_timestamp_seconds{capture="lake",topic="bad",instance="b"}', values: _x123 0x70}
+  - {series: 'odradek_capture_last_gap_timestamp_seconds{capture="lake",topic="good"}', values: 0x190}
+  alert_rule_test:
+  - {alertname: OdradekTableGap, eval_time: 119m, exp_alerts: []}
+  - alertname: OdradekTableGap
+    eval_time: 2h
+    exp_alerts:
+    - exp_labels: {severity: critical, capture: lake, topic: bad}
+      exp_annotations:
+        summary: Records of topic bad were deleted before capture lake had read them.
+        runbook_url: docs/guides/alerts.md#odradektablegap
+  - alertname: OdradekTableGap
+    eval_time: 179m
+    exp_alerts:
+    - exp_labels: {severity: critical, capture: lake, topic: bad}
+      exp_annotations:
+        summary: Records of topic bad were deleted before capture lake had read them.
+        runbook_url: docs/guides/alerts.md#odradektablegap
+  - {alertname: OdradekTableGap, eval_time: 3h, exp_alerts: []}
+
+- name: a divergence and a bad record are found hours before their commit
+  interval: 1m
+  input_series:
+  - {series: 'odradek_capture_last_divergence_timestamp_seconds{capture="lake",topic="bad"}', values: 0x119 7200+60x180 18000x70}
+  - {series: 'odradek_capture_last_divergence_timestamp_seconds{capture="lake",topic="good"}', values: 0x370}
+  - {series: 'odradek_capture_last_bad_record_timestamp_seconds{capture="lake",topic="bad"}', values: 0x119 7200+60x180 18000x70}
+  - {series: 'odradek_capture_last_bad_record_timestamp_seconds{capture="lake",topic="good"}', values: 0x370}
+  alert_rule_test:
+  - {alertname: OdradekTableDiverged, eval_time: 119m, exp_alerts: []}
+  - alertname: OdradekTableDiverged
+    eval_time: 2h
+    exp_alerts:
+    - exp_labels: {severity: critical, capture: lake, topic: bad}
+      exp_annotations:
+        summary: Topic bad has lost records that capture lake had already read.
+        runbook_url: docs/guides/alerts.md#odradektablediverged
+  - {alertname: OdradekTableDiverged, eval_time: 6h, exp_alerts: []}
+  - {alertname: OdradekTableBadRecords, eval_time: 119m, exp_alerts: []}
+  - alertname: OdradekTableBadRecords
+    eval_time: 359m
+    exp_alerts:
+    - exp_labels: {severity: warning, capture: lake, topic: bad}
+      exp_annotations:
+        summary: Capture lake cannot decode records of topic bad.
+        runbook_url: docs/guides/alerts.md#odradektablebadrecords
+  - {alertname: OdradekTableBadRecords, eval_time: 6h, exp_alerts: []}
+
+- name: maintenance keeps failing, or succeeds again
+  interval: 1m
+  input_series:
+  - {series: 'odradek_capture_maintenance_failed{capture="lake",topic="bad"}', values: 1x70}
+  - {series: 'odradek_capture_maintenance_failed{capture="lake",topic="good"}', values: 1x30 0x40}
+  alert_rule_test:
+  - {alertname: OdradekTableMaintenanceFails, eval_time: 59m, exp_alerts: []}
+  - alertname: OdradekTableMaintenanceFails
+    eval_time: 1h
+    exp_alerts:
+    - exp_labels: {severity: warning, capture: lake, topic: bad}
+      exp_annotations:
+        summary: Capture lake cannot maintain the table of topic bad.
+        runbook_url: docs/guides/alerts.md#odradektablemaintenancefails

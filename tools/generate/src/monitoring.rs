@@ -12,7 +12,7 @@ use anyhow::{Context, Result};
 
 use crate::files::{GeneratedFile, read};
 
-const DASHBOARDS: [&str; 3] = ["cluster", "operator", "topics"];
+const DASHBOARDS: [&str; 4] = ["cluster", "operator", "tables", "topics"];
 const CHART_FILES: &str = "charts/odradek-operator/files";
 
 pub(crate) fn render() -> Result<Vec<GeneratedFile>> {

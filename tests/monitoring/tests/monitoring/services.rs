@@ -1,15 +1,15 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The PodMonitor, the panels and the alert of schema registry and REST proxy, with the real programs.
+//! The PodMonitor, the panels and the alert of schema registry, REST proxy and capture, with the real programs.
 
 use std::net::SocketAddr;
 
 use anyhow::{Context, Result, ensure};
-use odradek_harness::{DevBuilder, ProxyProcess, RegistryProcess, eventually};
+use odradek_harness::{DevBuilder, ProxyProcess, RegistryProcess, ServiceApi, ServiceProcess, eventually};
 use serde_json::{Value, json};
 
 use crate::prometheus::{Pod, Prometheus, pod_monitor_job};
 use crate::sources::{self, elements, text};
-use crate::{PATIENCE, series};
+use crate::{PATIENCE, dashboards, series};
 
 const ALERT: &str = r#"ALERTS{alertname="OdradekSchemaRegistryCannotWrite",namespace="shop",odradek_cluster="c"}"#;
 
@@ -43,6 +43,43 @@ fn the_dashboard_shows_a_proxy() -> Result<()> {
         expect_panels(&prometheus, series::PROXY_PREFIX)
     })?;
     series::compare_service_with_the_page(series::PROXY_PREFIX, proxy.metrics)
+}
+
+/// The test needs only the metrics of `odradek capture`.
+struct Capture;
+
+impl ServiceApi for Capture {
+    const COMMAND: &str = "capture";
+
+    fn on_loopback(_port: u16) -> Self {
+        Self
+    }
+}
+
+#[test]
+#[ignore = "needs Prometheus: make test-all"]
+fn the_dashboard_shows_a_capture_and_an_alert_does_not_wait_for_the_commit() -> Result<()> {
+    let dev = DevBuilder::default().args(["--no-console", "--no-registry", "--no-rest-proxy"]).start()?;
+    let (folder, bootstrap) = (tempfile::tempdir()?, dev.bootstrap());
+    odradek_client_tests::native::create_topic(&bootstrap, "logs", 1, &[])?;
+    let producer = odradek_client_tests::native::RecordingProducer::new(&bootstrap, &[])?;
+    producer.send("logs", 0, b"key", b"not JSON")?;
+    producer.flush()?;
+    let storage = folder.path().to_string_lossy();
+    let capture =
+        ServiceProcess::<Capture>::start(&["logs:json", "-b", &bootstrap, "--storage", &storage, "--interval=12h"])?;
+    let labels = json!({"namespace": "shop", "capture": "lake", "container": "capture"});
+    let job = json!({"job_name": "capture", "static_configs": [{"targets": [capture.metrics], "labels": labels}]});
+    let prometheus = Prometheus::start(&job, &sources::read(&sources::rules_path())?)?;
+    eventually(PATIENCE, || dashboards::expect_data(&prometheus, "tables"))?;
+    eventually(PATIENCE, || {
+        let alerts = prometheus.label_values(r#"ALERTS{namespace="shop",capture="lake"}"#, "alertname")?;
+        ensure!(alerts.iter().eq(["OdradekTableBadRecords"]), "alerts: {alerts:?}");
+        Ok(())
+    })?;
+    drop(capture);
+    eventually(PATIENCE, || prometheus.expect_data(r#"ALERTS{alertname="OdradekCaptureDown",capture="lake"}"#))?;
+    prometheus.check_rules()
 }
 
 /// Scrapes the address as a pod that the operator builds for the Cluster `c` in the namespace `shop`, as its own tests expect it.
