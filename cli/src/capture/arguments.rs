@@ -58,6 +58,10 @@ pub(crate) struct Arguments {
     /// new topic; may be repeated.
     #[arg(long, value_name = "ID=WHERE", value_parser = parse_restart, allow_hyphen_values = true)]
     pub(super) restart: Vec<(TopicId, RestartFrom)>,
+    /// Continue a table that has stopped at a divergence: in this partition, go back from offset FROM to the first offset that
+    /// the table lacks; may be repeated.
+    #[arg(long, value_name = "TOPIC:PARTITION:FROM=TO")]
+    pub(super) resume: Vec<ResumeAt>,
     /// Leave the merging of files and the expiry of snapshots to the catalog, or to another program.
     #[arg(long, requires = "catalog")]
     pub(super) external_maintenance: bool,
@@ -169,6 +173,31 @@ impl FromStr for CapturedTopic {
         let (name, values) = text.split_once(':').unwrap_or((text, "registry"));
         let values = Values::from_str(values, true).map_err(|_| "expected TOPIC, TOPIC:json or TOPIC:bytes")?;
         Ok(Self { name: TopicName::new(name).map_err(|error| error.to_string())?, values })
+    }
+}
+
+/// `TOPIC:PARTITION:FROM=TO`.
+#[derive(Clone, Debug)]
+pub(super) struct ResumeAt {
+    pub(super) topic: TopicName,
+    pub(super) partition: i32,
+    pub(super) from: i64,
+    pub(super) to: i64,
+}
+
+impl FromStr for ResumeAt {
+    type Err = &'static str;
+
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        let parse = || {
+            let (topic, rest) = text.split_once(':')?;
+            let (partition, offsets) = rest.split_once(':')?;
+            let (from, to) = offsets.split_once('=')?;
+            let (partition, from, to) = (partition.parse().ok()?, from.parse().ok()?, to.parse().ok()?);
+            Some(Self { topic: TopicName::new(topic).ok()?, partition, from, to })
+        };
+        let resume = parse().filter(|resume| resume.partition >= 0 && (0..=resume.from).contains(&resume.to));
+        resume.ok_or("expected TOPIC:PARTITION:FROM=TO, such as orders:2:1500=1200, where TO is at most FROM")
     }
 }
 

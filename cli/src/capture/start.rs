@@ -9,8 +9,8 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, anyhow};
 use odradek_assembly::open_store;
 use odradek_capture::{
-    BadRecordPolicy, Capture, FileFormat, Maintenance, Options, Output, Restart, RestartFrom, State, Status, Storage,
-    TableOptions, ValueFormat, topic_directory,
+    BadRecordPolicy, Capture, FileFormat, Maintenance, Options, Output, Restart, RestartFrom, Resume, State, Status,
+    Storage, TableOptions, ValueFormat, topic_directory,
 };
 use odradek_client::ClientConfig;
 use odradek_objects::{StoreConfig, StoreUrl};
@@ -18,7 +18,7 @@ use odradek_registry_client::Registry;
 use odradek_service::{Endpoints, Server};
 use tokio::sync::watch;
 
-use super::arguments::{self, Arguments, CapturedTopic, DEFAULT_GROUP, Format, OnBadRecord, Values};
+use super::arguments::{self, Arguments, CapturedTopic, DEFAULT_GROUP, Format, OnBadRecord, ResumeAt, Values};
 use super::catalog;
 use crate::output::{self, UsageError};
 use crate::service;
@@ -59,8 +59,15 @@ fn tables(arguments: &Arguments) -> Result<Vec<TableOptions>> {
         arguments::RestartFrom::End => Restart { topic_id, from: RestartFrom::End },
     };
     let restarts: Vec<Restart> = arguments.restart.iter().map(restart).collect();
-    let options =
-        |topic| TableOptions { on_bad_record, restarts: restarts.clone(), ..table(topic, arguments.interval) };
+    let is_captured = |resume: &&ResumeAt| arguments.topics.iter().any(|topic| topic.name == resume.topic);
+    if let Some(ResumeAt { topic, .. }) = arguments.resume.iter().find(|resume| !is_captured(resume)) {
+        return Err(UsageError(format!("--resume names the topic {topic}, which is not captured")).into());
+    }
+    let options = |topic: &CapturedTopic| {
+        let own = arguments.resume.iter().filter(|resume| resume.topic == topic.name);
+        let resumes = own.map(|&ResumeAt { partition, from, to, .. }| Resume { partition, from, to }).collect();
+        TableOptions { on_bad_record, restarts: restarts.clone(), resumes, ..table(topic, arguments.interval) }
+    };
     Ok(arguments.topics.iter().map(options).collect())
 }
 

@@ -43,6 +43,9 @@ pub(crate) struct KafkaSource {
     /// The id and the epoch of each partition's leader, as of the last metadata.
     leaders: BTreeMap<i32, (i32, LeaderEpoch)>,
     connections: BTreeMap<i32, LeaderConnection>,
+    /// The number of connections so far, and the number of the newest one to each broker.
+    opened: u64,
+    numbers: BTreeMap<i32, u64>,
     /// The brokers whose last fetch has failed, and when.
     failures: BTreeMap<i32, (Instant, Error)>,
     /// The end of each partition in its last response.
@@ -62,6 +65,8 @@ impl KafkaSource {
             silent: BTreeSet::new(),
             leaders: BTreeMap::new(),
             connections: BTreeMap::new(),
+            opened: 0,
+            numbers: BTreeMap::new(),
             failures: BTreeMap::new(),
             ends: BTreeMap::new(),
             turn: 0,
@@ -106,6 +111,10 @@ impl KafkaSource {
             return Err(error.clone());
         }
         let idle = self.connections.remove(&leader).and_then(|mut open| open.is_open().then_some(open));
+        if idle.is_none() {
+            self.opened += 1;
+            self.numbers.insert(leader, self.opened);
+        }
         let exchange = async {
             let connection = match idle {
                 Some(connection) => connection,
@@ -172,6 +181,7 @@ impl Source for KafkaSource {
             self.leaders = led.map(|one| (one.partition_index, (one.leader_id, one.leader_epoch))).collect();
             let brokers: BTreeSet<i32> = self.leaders.values().map(|(broker, _)| *broker).collect();
             self.connections.retain(|broker, _| brokers.contains(broker));
+            self.numbers.retain(|broker, _| brokers.contains(broker));
             self.failures.retain(|broker, _| brokers.contains(broker));
             Ok(Topic { id: TopicId(found.topic_id), partitions: found.partitions.len() as i32 })
         })
@@ -230,6 +240,10 @@ impl Source for KafkaSource {
             }
             reads
         })
+    }
+
+    fn connection(&self, partition: i32) -> u64 {
+        self.leaders.get(&partition).and_then(|(leader, _)| self.numbers.get(leader)).copied().unwrap_or_default()
     }
 }
 

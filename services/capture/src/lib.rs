@@ -11,6 +11,7 @@
 
 mod buffers;
 mod decoder;
+mod divergence;
 mod errors;
 mod kafka_source;
 mod memory;
@@ -18,6 +19,7 @@ mod metrics;
 mod options;
 mod planted;
 mod ports;
+mod probe;
 mod registry_lookup;
 mod reporter;
 mod resume;
@@ -33,7 +35,9 @@ pub use odradek_capture_iceberg::{
     BoxFuture, Catalog, Environment, Error, ErrorKind, Maintenance, Position, RestConfig, Storage, TokenSource,
     topic_directory,
 };
-pub use options::{BadRecordPolicy, Destination, FileFormat, Limits, Restart, RestartFrom, TableOptions, ValueFormat};
+pub use options::{
+    BadRecordPolicy, Destination, FileFormat, Limits, Restart, RestartFrom, Resume, TableOptions, ValueFormat,
+};
 pub use planted::PlantedBug;
 pub use ports::{Cursor, Fetch, Lookup, PartitionRead, Ports, SchemaLookup, Source, Topic};
 pub use service::{Capture, Options, Output};

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use odradek_capture_iceberg::{Catalog, Maintenance, Storage};
-use odradek_model::{TopicId, TopicName};
+use odradek_model::{Offset, TopicId, TopicName};
 
 /// How a topic becomes a table.
 #[derive(Clone, Debug)]
@@ -20,6 +20,8 @@ pub struct TableOptions {
     pub on_bad_record: BadRecordPolicy,
     /// Where to begin if the topic has been replaced. Entries with other ids have no effect.
     pub restarts: Vec<Restart>,
+    /// Where to continue after a divergence whose offset the writer cannot find.
+    pub resumes: Vec<Resume>,
     /// Only tests change these.
     pub limits: Limits,
 }
@@ -36,6 +38,7 @@ impl TableOptions {
             interval: Duration::from_mins(1),
             on_bad_record: BadRecordPolicy::Keep,
             restarts: Vec::new(),
+            resumes: Vec::new(),
             limits: Limits::default(),
         }
     }
@@ -81,6 +84,17 @@ pub enum RestartFrom {
     End,
 }
 
+/// The user's decision where a partition has diverged. It has an effect only if the writer would otherwise stop at `from`.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Resume {
+    /// The partition.
+    pub partition: i32,
+    /// The offset at which the writer has stopped.
+    pub from: Offset,
+    /// The first offset whose record the table lacks; at most `from`.
+    pub to: Offset,
+}
+
 /// The bounds of a writer.
 #[derive(Clone, Debug)]
 pub struct Limits {
@@ -92,6 +106,8 @@ pub struct Limits {
     pub commit_entries: usize,
     /// How many claims of plain files are kept; at least 1.
     pub kept_claims: u64,
+    /// How many leader epochs of each partition the position stores; at least 1.
+    pub kept_epochs: usize,
     /// The bounds of an Iceberg table.
     pub table: odradek_capture_iceberg::Limits,
 }
@@ -108,6 +124,8 @@ impl Default for Limits {
             // The listing of a directory is not atomic. It could miss the newest claim only if this many commits happened
             // during one listing.
             kept_claims: 100,
+            // An unclean election or a restore rarely loses more than two. Each takes about 35 bytes in every snapshot.
+            kept_epochs: 4,
             table: odradek_capture_iceberg::Limits::default(),
         }
     }

@@ -12,6 +12,12 @@ pub enum PlantedBug {
     ClaimNotChecked,
     /// A writer continues behind the newest claim without publishing its files.
     ClaimNotCompleted,
+    /// After a divergence, the writer continues where the leader's next epoch begins, even if it has read other epochs there.
+    OnlyLastEpoch,
+    /// The search for a divergence compares no records, so it takes an epoch with the same number for the same epoch.
+    EpochsAlwaysTrusted,
+    /// A position that the leader accepts is not checked, even on a new connection.
+    NewConnectionNotChecked,
 }
 
 /// The planted bug that is switched on, if any.

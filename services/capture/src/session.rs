@@ -6,13 +6,15 @@
 
 mod events;
 mod intake;
+mod relocation;
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use odradek_capture_iceberg::{Error, ErrorKind, Outcome, PartitionPosition, Position};
 use odradek_client::{Fetched, Isolation};
-use odradek_model::{LeaderEpoch, Offset};
+use odradek_model::Offset;
 use tokio_util::sync::CancellationToken;
 
 use crate::buffers::Buffers;
@@ -22,11 +24,12 @@ use crate::memory::Memory;
 use crate::options::{Destination, TableOptions};
 use crate::planted::{Planted, PlantedBug};
 use crate::ports::{Cursor, Fetch, PartitionRead, Ports};
-use crate::resume::{self, Comparison, Start};
+use crate::resume::{self, Start};
 use crate::sink::{self, Sink};
 use crate::status::Status;
 use events::Events;
 use intake::{Intake, Need};
+use relocation::Doubt;
 
 /// The pause after a response without records. It adds to the time until a record is visible.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
@@ -103,6 +106,8 @@ pub(crate) struct Session<'a> {
     /// Where the uncommitted rows begin. Before a table's first commit, these are the log start offsets.
     committed: Position,
     ends: Ends,
+    /// The [connection](crate::Source::connection) on which each partition is known to have the log that was read so far.
+    checked: BTreeMap<i32, u64>,
     last_commit_ms: i64,
     last_describe_ms: i64,
     is_maintenance_due: bool,
@@ -110,14 +115,14 @@ pub(crate) struct Session<'a> {
 
 impl<'a> Session<'a> {
     pub(crate) async fn open(context: &'a mut Context) -> Result<Self, Error> {
-        let Context { options, destination, ports: Ports { source, environment, .. }, planted, .. } = context;
+        let Context { options, destination, ports, planted, .. } = context;
+        let environment = Arc::clone(&ports.environment);
         // The topic comes first, so that a wrong name or a missing permission leaves no empty table behind.
-        let topic = source.describe().await?;
-        let sink = sink::open(destination, options, Arc::clone(environment), *planted).await?;
+        let topic = ports.source.describe().await?;
+        let sink = sink::open(destination, options, Arc::clone(&environment), *planted).await?;
         context.status.update(|status| status.location = Some(sink.location()));
         let stored = sink.position().cloned();
-        let Start { position, replacement } =
-            resume::find_start(stored, topic, options, &mut **source, &**environment).await?;
+        let Start { position, replacement } = resume::find_start(stored, topic, options, ports).await?;
         if let Some(change) = &replacement {
             tracing::info!(topic = %options.topic, change, "the topic has a new id; continuing the table with it");
         }
@@ -131,6 +136,7 @@ impl<'a> Session<'a> {
             committed: position.clone(),
             position,
             ends: Ends::new(),
+            checked: BTreeMap::new(),
             last_commit_ms: now_ms - head_start_ms as i64,
             last_describe_ms: now_ms,
             is_maintenance_due: false,
@@ -223,8 +229,8 @@ impl<'a> Session<'a> {
     /// A new partition begins at offset 0, so records that are already deleted show as a gap. It causes no commit by itself.
     fn add_partitions(&mut self, count: i32) {
         for partition in 0..count {
-            self.position.partitions.entry(partition).or_default();
-            self.committed.partitions.entry(partition).or_default();
+            self.position.partitions.entry(partition).or_insert_with(|| PartitionPosition::at(0));
+            self.committed.partitions.entry(partition).or_insert_with(|| PartitionPosition::at(0));
         }
     }
 
@@ -244,28 +250,27 @@ impl<'a> Session<'a> {
         let Some(reads) = stop.run_until_cancelled(self.context.ports.source.fetch(&fetch)).await else {
             return Ok(());
         };
-        let (mut wanted, mut out_of_range) = (Wanted::default(), Vec::new());
+        let (mut wanted, mut doubts) = (Wanted::default(), Vec::new());
         for (partition, read) in reads {
             let Some(before) = fetch.cursors.get(&partition) else { continue };
             match read {
                 PartitionRead::Records { batches, end } => {
                     self.ends.insert(partition, end);
-                    if let Some(batches) = batches {
+                    let connection = self.context.ports.source.connection(partition);
+                    if self.checked.get(&partition) != Some(&connection) {
+                        doubts.push((Doubt::NewConnection { is_idle: batches.is_none(), connection }, partition));
+                    } else if let Some(batches) = batches {
                         self.absorb(batches, &mut wanted, round, stop).await?;
                     }
                 }
-                PartitionRead::Diverged { epoch, end_offset } => self.diverge(partition, end_offset, Some(epoch)),
-                PartitionRead::OutOfRange => out_of_range.push(partition),
+                PartitionRead::Diverged { .. } => doubts.push((Doubt::Diverged, partition)),
+                PartitionRead::OutOfRange => doubts.push((Doubt::OutOfRange, partition)),
                 PartitionRead::Failed(error) => round.note(error),
             }
             round.has_progress |= self.partition(partition).next_offset > before.offset;
         }
         // The response has been dropped, so that a slow registry or leader holds no memory that other tables need.
-        if !out_of_range.is_empty()
-            && let Some(Err(error)) = stop.run_until_cancelled(self.relocate(&out_of_range)).await
-        {
-            round.note(error);
-        }
+        stop.run_until_cancelled(self.resolve_doubts(doubts, round)).await;
         if !wanted.first.is_empty() {
             let Ports { schemas, environment, .. } = &mut self.context.ports;
             let lookups = self.decoder.look_up(&wanted, &self.ends, &mut **schemas, &**environment);
@@ -323,54 +328,6 @@ impl<'a> Session<'a> {
             }
         }
         Ok(())
-    }
-
-    /// Finds a valid position for partitions whose leaders have rejected the current one.
-    async fn relocate(&mut self, partitions: &[i32]) -> Result<(), Error> {
-        let topic_id = self.position.topic_id;
-        for (partition, log) in resume::bounds(&mut *self.context.ports.source, topic_id, partitions).await? {
-            let Some(&PartitionPosition { next_offset, last_record, .. }) = self.position.partitions.get(&partition)
-            else {
-                continue;
-            };
-            if next_offset < log.start {
-                tracing::warn!(
-                    topic = %self.context.options.topic, partition, from = next_offset, to = log.start,
-                    "records were deleted before the capture had read them; continuing at the log start"
-                );
-                self.events.gaps.push((partition, next_offset..log.start));
-                *self.partition(partition) =
-                    PartitionPosition { next_offset: log.start, leader_epoch: None, last_record };
-            } else if next_offset > log.end {
-                self.diverge(partition, log.end, None);
-            } else {
-                // The leader does not know the epoch, so only the last record can tell whether this is the same log.
-                let Ports { source, environment, .. } = &mut self.context.ports;
-                if let Some(last) = last_record.filter(|last| last.offset < next_offset)
-                    && resume::compare(&mut **source, &**environment, topic_id, partition, last).await?
-                        == Comparison::Different
-                {
-                    self.diverge(partition, next_offset, None);
-                }
-                self.partition(partition).leader_epoch = None;
-            }
-        }
-        Ok(())
-    }
-
-    /// Continues at an earlier offset, and keeps the rows. The last record stays in the position, which therefore differs from
-    /// the position that the table had at this offset before. A paused writer with that position must not commit.
-    fn diverge(&mut self, partition: i32, offset: Offset, epoch: Option<LeaderEpoch>) {
-        let position = self.partition(partition);
-        let (from, to) = (position.next_offset, offset.clamp(0, position.next_offset.max(0)));
-        (position.next_offset, position.leader_epoch) = (to, epoch.filter(|epoch| *epoch >= 0));
-        tracing::warn!(
-            topic = %self.context.options.topic, partition, from, to,
-            "the log has lost records that the capture had read; keeping their rows, and continuing at the divergence"
-        );
-        self.events.divergences.push(format!("partition {partition}, from offset {from} back to {to}"));
-        self.ends.remove(&partition);
-        self.decoder.forget_schemas();
     }
 
     /// Returns false if there is no buffer.

@@ -42,7 +42,7 @@ pub use manifest::{
 };
 pub use metadata::{MAIN_BRANCH, PartitionField, PartitionSpec, Reference, Snapshot, TableMetadata};
 pub use planted::PlantedBug;
-pub use position::{LastRecord, PartitionPosition, Position};
+pub use position::{EpochRange, Fingerprint, PartitionPosition, Position};
 pub use rest_catalog::{RestCatalog, RestConfig, TokenSource};
 pub use storage::{Storage, topic_directory};
 pub use store_catalog::StoreCatalog;

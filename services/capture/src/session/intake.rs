@@ -4,7 +4,7 @@
 use std::ops::ControlFlow;
 
 use odradek_capture_columns::{BadRecord, Columns, Record};
-use odradek_capture_iceberg::{LastRecord, PartitionPosition};
+use odradek_capture_iceberg::PartitionPosition;
 use odradek_client::{ConsumedRecord, Fetched};
 use odradek_records::SchemaId;
 
@@ -13,7 +13,7 @@ use crate::buffers::Buffers;
 use crate::decoder::{Decision, Decoder, MAX_LOOKUPS, Wanted};
 use crate::errors::with_quotation;
 use crate::options::{BadRecordPolicy, TableOptions};
-use crate::resume::hash;
+use crate::probe::fingerprint;
 
 /// What has to happen before the next record.
 pub(super) enum Need {
@@ -52,11 +52,8 @@ impl Intake<'_> {
         fetched.offset = self.position.next_offset;
         let next = fetched.for_each(|record| {
             self.append(fetched.partition.partition, &record)?;
-            *self.position = PartitionPosition {
-                next_offset: record.offset + 1,
-                leader_epoch: Some(record.leader_epoch).filter(|epoch| *epoch >= 0),
-                last_record: Some(LastRecord { offset: record.offset, hash: hash(&record) }),
-            };
+            self.position.advance(fingerprint(&record), record.leader_epoch);
+            self.position.keep_epochs(self.options.limits.kept_epochs);
             Ok::<_, Need>(ControlFlow::Continue(()))
         })?;
         // Markers and aborted batches move the position too.

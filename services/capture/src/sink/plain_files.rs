@@ -23,7 +23,7 @@ use crate::planted::{Planted, PlantedBug};
 const HOUR_MS: i64 = 60 * 60 * 1000;
 /// The format of claims. A writer rejects any other.
 const VERSION: u32 = 1;
-/// A position takes 100 bytes for each partition, and a schema at most a few hundred bytes for each of 1,000 columns.
+/// A position takes 200 bytes for each partition, and a schema at most a few hundred bytes for each of 1,000 columns.
 const MAX_CLAIM_BYTES: usize = 16 << 20;
 /// The most claims, or staged files, of a topic. Each commit deletes all but a few hundred.
 const MAX_LISTED_KEYS: usize = 100_000;

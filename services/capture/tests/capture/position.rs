@@ -2,7 +2,7 @@
 //! Where a writer continues: after a restart, a gap, a divergence, and with another topic.
 use std::time::Duration;
 
-use odradek_capture::{Restart, RestartFrom, State};
+use odradek_capture::{Restart, RestartFrom, Resume, State};
 use odradek_objects::{Operation, StoreErrorKind, StoreFaults};
 use tokio::time::sleep;
 
@@ -95,20 +95,80 @@ async fn after_a_divergence_the_rows_stay_and_the_new_records_follow() {
     }
 }
 
+/// Writes two records in each of these epochs.
+fn produce_in(world: &World, epochs: impl IntoIterator<Item = i32>, text: &str) {
+    for epoch in epochs {
+        world.topic.change(0, |log| log.epoch = epoch);
+        world.produce(0, 2, text);
+    }
+}
+
 #[tokio::test(start_paused = true)]
-async fn if_the_leader_does_not_know_the_epoch_the_last_record_decides() {
-    for (restored, count, offsets, divergences) in
-        [("a", 3, &[0, 1, 2][..], 0), ("other", 3, &[0, 1, 2], 1), ("a", 1, &[0, 1], 1)]
-    {
+async fn a_divergence_is_found_across_several_epochs_even_if_they_are_used_again() {
+    // The new leader has an epoch between the lost ones; has only lower ones; has the same ones; has them with other ends.
+    for epochs in [&[1, 1, 5][..], &[1], &[2, 4], &[2, 2, 4, 4], &[1, 4]] {
         let world = World::new(KINDS[0]);
-        world.topic.change(0, |log| log.epoch = 7);
-        world.produce(0, 2, "a");
+        produce_in(&world, [0, 2, 4], "old");
         let writer = world.start();
         settle().await;
-        world.topic.change(0, |log| *log = Log::default());
-        world.produce(0, count, restored);
+        world.topic.change(0, |log| log.entries.truncate(1));
+        world.topic.0.lock().connection += 1;
+        produce_in(&world, epochs.iter().copied(), "new");
         settle().await;
-        assert_eq!((&world.offsets(0).await[..], writer.status().divergences), (offsets, divergences));
+        let mut expected = Vec::from_iter((0..6).chain(1..=2 * epochs.len() as i64));
+        expected.sort_unstable();
+        assert_eq!((world.offsets(0).await, writer.status().divergences), (expected, 1), "{epochs:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_log_with_the_same_records_and_other_epochs_has_not_diverged() {
+    let world = World::new(KINDS[0]);
+    produce_in(&world, [7], "a");
+    let writer = world.start();
+    settle().await;
+    world.topic.change(0, |log| *log = Log::default());
+    world.produce(0, 3, "a");
+    settle().await;
+    assert_eq!((world.offsets(0).await, writer.status().divergences), (vec![0, 1, 2], 0));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_record_that_takes_the_offset_of_a_marker_is_not_skipped() {
+    let world = World::new(KINDS[0]);
+    world.produce(0, 1, "a");
+    world.topic.append(0, NOW_MS, None);
+    let _writer = world.start();
+    settle().await;
+    world.topic.change(0, |log| log.entries.truncate(1));
+    world.topic.0.lock().connection += 1;
+    world.produce(0, 1, "b");
+    settle().await;
+    assert_eq!(world.offsets(0).await, [0, 1]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_divergence_before_the_stored_epochs_stops_the_table_until_the_user_names_its_offset() {
+    for kind in KINDS {
+        let mut world = World::new(kind);
+        produce_in(&world, 0..5, "old");
+        let writer = world.start();
+        settle().await;
+        world.topic.change(0, |log| log.entries.truncate(1));
+        produce_in(&world, [9], "new");
+        settle().await;
+        assert_eq!((writer.status().state, world.offsets(0).await.len()), (State::Stopped, 10));
+        assert!(writer.status().reason.unwrap().contains("--resume=orders:0:10=OFFSET"));
+        drop(writer);
+
+        // The option stays, and has no effect when the table reaches the same offset again.
+        world.options.resumes = vec![Resume { partition: 0, from: 10, to: 1 }];
+        world.produce(0, 7, "new");
+        for _ in 0..2 {
+            let _writer = world.start();
+            settle().await;
+            assert_eq!(world.offsets(0).await, Vec::from_iter((1..20).map(|index| index / 2)), "{kind:?}");
+        }
     }
 }
 
@@ -162,15 +222,16 @@ async fn two_writers_that_are_killed_on_a_faulty_store_write_each_offset_once() 
             max_delay: 4 * INTERVAL,
             ..StoreFaults::default()
         });
-        let mut writers = [world.start(), world.start()];
+        let (mut writers, mut commits) = ([world.start(), world.start()], 0);
         for round in 0..100 {
             world.produce(0, 2, "a");
             sleep(Duration::from_millis(3700)).await;
             if round % 9 == 0 {
+                commits += writers[round % 2].status().commits;
                 writers[round % 2] = world.start();
             }
         }
-        let commits: u64 = writers.iter().map(|writer| writer.status().commits).sum();
+        commits += writers.iter().map(|writer| writer.status().commits).sum::<u64>();
         world.store.set_faults(StoreFaults::default());
         settle().await;
         settle().await;

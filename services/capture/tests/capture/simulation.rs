@@ -71,8 +71,11 @@ const COMMON_EVENTS: &[&str] = &[
 const RARE_EVENTS: &[&str] = &[
     "commit overwritten",
     "old claim created again",
+    "old leader elected",
     "old version created again",
     "restart",
+    "restore",
+    "resume",
     "row dropped by retention",
     "snapshot accepted",
     "topic replaced by a copy",
@@ -133,7 +136,8 @@ fn a_seed_determines_its_history() {
 #[test]
 fn each_planted_bug_is_found() {
     use odradek_capture::PlantedBug::{
-        AbortedRecordsRead, ClaimNotChecked, ClaimNotCompleted, FailedLookupIsBadRecord,
+        AbortedRecordsRead, ClaimNotChecked, ClaimNotCompleted, EpochsAlwaysTrusted, FailedLookupIsBadRecord,
+        NewConnectionNotChecked, OnlyLastEpoch,
     };
     use odradek_capture_iceberg::PlantedBug::{DeletionAfterTimeout, OnlyProperty, OnlySummary, PositionNotCompared};
     let bugs = [
@@ -145,6 +149,9 @@ fn each_planted_bug_is_found() {
         (Bug::Writer(FailedLookupIsBadRecord), Violation::WronglyBad, 6),
         (Bug::Writer(ClaimNotChecked), Violation::Repeated, 270),
         (Bug::Writer(ClaimNotCompleted), Violation::Lost, 6),
+        (Bug::Writer(OnlyLastEpoch), Violation::Lost, 6),
+        (Bug::Writer(EpochsAlwaysTrusted), Violation::Lost, 6),
+        (Bug::Writer(NewConnectionNotChecked), Violation::Lost, 6),
     ];
     for (bug, expected, first_seed) in bugs {
         let violation = |seed, bug| history::run(seed, &Profile { bug, ..Profile::of(seed) }, false).violation;

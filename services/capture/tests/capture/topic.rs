@@ -68,6 +68,7 @@ impl Log {
 pub(crate) struct TopicState {
     pub(crate) id: TopicId,
     pub(crate) logs: Vec<Log>,
+    pub(crate) connection: u64,
 }
 
 #[derive(Clone)]
@@ -79,7 +80,7 @@ pub(crate) fn topic_id(number: u128) -> TopicId {
 
 impl TestTopic {
     pub(crate) fn new() -> Self {
-        Self(Arc::new(Mutex::new(TopicState { id: topic_id(1), logs: vec![Log::default()] })))
+        Self(Arc::new(Mutex::new(TopicState { id: topic_id(1), logs: vec![Log::default()], connection: 0 })))
     }
 
     pub(crate) fn change(&self, partition: usize, change: impl FnOnce(&mut Log)) {
@@ -111,6 +112,10 @@ impl Source for TestTopic {
             (partition, log.map_or_else(unknown, |log| log.read(partition, cursor.offset, cursor.last_epoch)))
         });
         Box::pin(std::future::ready(reads.collect()))
+    }
+
+    fn connection(&self, _partition: i32) -> u64 {
+        self.0.lock().connection
     }
 }
 

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use odradek_capture_columns::{ParquetFile, Record, Rows, Source, read_origins};
 use odradek_capture_iceberg::{
-    Append, BoxFuture, Catalog, DataFile, Environment, Error, ErrorKind, LastRecord, Limits, Maintained, Maintenance,
+    Append, BoxFuture, Catalog, DataFile, Environment, Error, ErrorKind, Fingerprint, Limits, Maintained, Maintenance,
     NewTable, Outcome, PartitionPosition, Position, Requirement, Snapshot, Storage, StoreCatalog, Table, TableConfig,
     TableMetadata, Update,
 };
@@ -216,8 +216,9 @@ impl World {
 }
 
 pub(crate) fn position(next_offset: i64) -> Position {
-    let last_record = Some(LastRecord { offset: next_offset - 1, hash: u64::MAX });
-    let partition = PartitionPosition { next_offset, leader_epoch: Some(3), last_record };
+    let mut partition = PartitionPosition::at(0);
+    partition.advance(Fingerprint { offset: 0, hash: 1 }, 3);
+    partition.advance(Fingerprint { offset: next_offset - 1, hash: u32::MAX }, 3);
     Position { topic_id: TopicId(uuid::Uuid::from_u128(7)), partitions: BTreeMap::from([(0, partition)]) }
 }
 

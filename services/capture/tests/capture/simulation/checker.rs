@@ -186,6 +186,15 @@ impl Checker<'_> {
         })
     }
 
+    /// The first offset of a partition whose record a user would miss in the table, or else the end of the log.
+    pub(super) fn first_lacking(&self, content: &Content, partition: i32) -> i64 {
+        let is_readable = |record: &&Record| {
+            (record.generation, record.partition, record.removal) == (self.topic.generation, partition, None)
+        };
+        let end = self.topic.logs.get(partition as usize).map_or(0, |log| log.offsets.end);
+        self.missing(content).find(is_readable).map_or(end, |record| record.offset)
+    }
+
     /// Each record before the position must have a row. After a truncation, the position may still belong to the old log.
     pub(super) fn check_position(&mut self, content: &Content) {
         let lost = self.missing(content).find(|record| !record.reuses_offset && contains(&content.read, record));

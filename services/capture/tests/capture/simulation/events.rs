@@ -4,7 +4,7 @@
 use super::journal::{DAY_MS, START_MS};
 use super::other_program;
 use super::profile::Event;
-use super::topic::Log;
+use super::topic::{Log, Loss};
 use super::values::{SCHEMA_COUNT, UNUSABLE_SCHEMA, Value};
 use super::world::{Outage, Service, WRITERS, World};
 
@@ -13,7 +13,12 @@ fn any_partition(world: &mut World) -> usize {
 }
 
 pub(super) fn produce(world: &mut World, is_transactional: bool) {
-    let (partition, now_ms) = (any_partition(world), world.journal.now_ms);
+    let partition = any_partition(world);
+    produce_to(world, partition, is_transactional);
+}
+
+fn produce_to(world: &mut World, partition: usize, is_transactional: bool) {
+    let now_ms = world.journal.now_ms;
     let (random, registered) = (&mut world.random, world.registered_ms.len() as i32);
     let contents: Vec<(i64, Value)> = (0..random.within(1, 3))
         .map(|_| {
@@ -87,6 +92,7 @@ pub(super) fn cause(world: &mut World, event: Event) {
         }
         Event::Election => {
             topic.logs[partition].elect();
+            topic.connection += 1;
             journal.count("election", partition);
         }
         Event::Compaction => {
@@ -97,9 +103,18 @@ pub(super) fn cause(world: &mut World, event: Event) {
             let start = topic.delete_oldest(partition, random);
             journal.count("retention", format_args!("{partition}: to {start}"));
         }
-        Event::Divergence => {
-            if let Some(end) = topic.truncate(partition, random.pick(&[1, 2, 4])) {
+        Event::Divergence(loss) => {
+            if let Some(end) = topic.truncate(partition, random.pick(&[1, 2, 4, 8]), loss) {
                 journal.count("truncation", format_args!("{partition}: to {end}"));
+                match loss {
+                    Loss::Election => {}
+                    Loss::OldLeader => journal.count("old leader elected", ""),
+                    Loss::Restore => journal.count("restore", ""),
+                }
+                // The log may pass its old end before any writer sees it.
+                for _ in 0..random.pick(&[0, 0, 6]) {
+                    produce_to(world, partition, false);
+                }
             }
         }
         Event::Recreation if random.one_in(4) => {

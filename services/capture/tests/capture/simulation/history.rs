@@ -7,7 +7,8 @@ use std::sync::Arc;
 use std::task::{Context, Waker};
 
 use odradek_capture::{
-    BoxFuture, Catalog, Destination, Memory, Ports, Restart, RestartFrom, State, Status, Storage, TableOptions, Writer,
+    BoxFuture, Catalog, Destination, Memory, Ports, Restart, RestartFrom, Resume, State, Status, Storage, TableOptions,
+    Writer,
 };
 use odradek_capture_iceberg::{StoreCatalog, Update};
 use odradek_model::{Planted, TopicName};
@@ -39,11 +40,17 @@ struct History {
     world: Arc<Mutex<World>>,
     writers: [Option<Running>; WRITERS],
     restarts: Vec<Restart>,
+    resumes: Vec<Resume>,
 }
 
 pub(super) fn run(seed: u64, profile: &Profile, keeps_trace: bool) -> Journal {
     let world = Arc::new(Mutex::new(World::new(seed, profile.clone(), keeps_trace)));
-    let mut history = History { world: Arc::clone(&world), writers: [const { None }; WRITERS], restarts: Vec::new() };
+    let mut history = History {
+        world: Arc::clone(&world),
+        writers: [const { None }; WRITERS],
+        restarts: Vec::new(),
+        resumes: Vec::new(),
+    };
     let outcome = catch_unwind(AssertUnwindSafe(|| {
         history.cause_faults(profile)?;
         history.recover()?;
@@ -205,6 +212,7 @@ impl History {
             interval: INTERVAL,
             on_bad_record: profile.on_bad_record,
             restarts: self.restarts.clone(),
+            resumes: self.resumes.clone(),
             limits: profile.limits,
             ..TableOptions::new(TopicName::new(NAME).expect("the name is valid"))
         };
@@ -247,6 +255,21 @@ impl History {
             if reason.contains(&format!("--restart={topic_id}=beginning")) {
                 world.journal.count("restart", &reason);
                 self.restarts = vec![Restart { topic_id, from: RestartFrom::Beginning }];
+                self.writers[index] = None;
+            }
+        } else if let Some((_, advice)) = reason.split_once("--resume=").filter(|_| world.journal.has("truncation")) {
+            // The user compares the table with the topic, and so waits until both have stopped changing.
+            if !world.has_faults {
+                let mut numbers = advice.split([':', '=']).skip(1).map_while(|word| word.parse::<i64>().ok());
+                let (partition, from) = numbers.next().zip(numbers.next()).expect("a partition and an offset");
+                let (lake, checker) = world.split();
+                let resume = Resume {
+                    partition: partition as i32,
+                    from,
+                    to: checker.first_lacking(lake.content(), partition as i32).min(from),
+                };
+                world.journal.count("resume", format_args!("{resume:?}"));
+                self.resumes.push(resume);
                 self.writers[index] = None;
             }
         } else if let Some((_, advice)) = reason.split_once("set the table property ").filter(|_| has_lost_rows) {

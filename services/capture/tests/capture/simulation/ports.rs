@@ -319,6 +319,7 @@ impl Source for Link {
         let writer = self.writer;
         let respond = move |world: &mut World| {
             let mut reads = BTreeMap::new();
+            world.processes[writer].connection = world.topic.connection;
             for (&partition, &cursor) in &fetch.cursors {
                 let read = if fetch.topic_id != world.topic.id() || world.is_down(Service::Leader(partition), writer) {
                     PartitionRead::Failed(Timeout.into())
@@ -333,6 +334,10 @@ impl Source for Link {
             let failed = |partition: &i32| (*partition, PartitionRead::Failed(Timeout.into()));
             self.read(Service::Brokers, respond).await.unwrap_or_else(|_| fetch.cursors.keys().map(failed).collect())
         })
+    }
+
+    fn connection(&self, _: i32) -> u64 {
+        self.world.lock().processes[self.writer].connection
     }
 }
 

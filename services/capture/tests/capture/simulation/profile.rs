@@ -6,6 +6,8 @@ use std::time::Duration;
 use odradek_capture::{BadRecordPolicy, FileFormat, Limits, Maintenance};
 use odradek_harness::Random;
 
+use super::topic::Loss;
+
 pub(super) const INTERVAL: Duration = Duration::from_secs(4);
 /// If the table has a retention, it drops only the records that the topic has given a much older timestamp.
 pub(super) const RETENTION: Duration = Duration::from_hours(365 * 24);
@@ -36,7 +38,7 @@ pub(super) enum Event {
     Election,
     Compaction,
     Retention,
-    Divergence,
+    Divergence(Loss),
     Recreation,
     /// A copy with the same records and another id replaces the topic.
     Mirror,
@@ -74,11 +76,12 @@ impl Profile {
             6 => Target::Files(FileFormat::JsonLines),
             _ => Target::RacyCatalog,
         };
-        // A copy is recognised by its last records, so they must still exist.
-        let losses: &[Event] = if random.one_in(5) {
-            &[Event::Mirror]
-        } else {
-            &[Event::Compaction, Event::Retention, Event::Divergence, Event::Recreation]
+        // A copy and a restored log are recognised by their records, so these must still exist.
+        let [election, old_leader, restore] = [Loss::Election, Loss::OldLeader, Loss::Restore].map(Event::Divergence);
+        let losses: &[Event] = match random.within(0, 5) {
+            0 => &[Event::Mirror],
+            1 => &[restore, restore, election, Event::Election, Event::Recreation],
+            _ => &[Event::Compaction, Event::Retention, election, old_leader, Event::Recreation],
         };
         let faults = [Event::NewPartition, Event::Election, Event::Outage, Event::ClockChange, Event::LongPause];
         let mut events = vec![Event::Transaction, Event::Transaction, Event::Transaction, Event::NewSchema];
@@ -106,6 +109,7 @@ impl Profile {
                 open_buffers: random.pick(&[1, 2, 100]),
                 commit_entries: random.pick(&[2, 100]),
                 kept_claims: random.pick(&[1, 1, 3]),
+                kept_epochs: random.pick(&[1, 4, 4]),
                 table,
             },
             duration_ms: random.within(30_000, 90_000),

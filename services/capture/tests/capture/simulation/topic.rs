@@ -12,6 +12,7 @@ use odradek_records::{BatchBuilder, BatchOptions, ControlRecord};
 use odradek_wire::messages::{AbortedTransaction, PartitionData};
 use uuid::Uuid;
 
+use super::journal::START_MS;
 use super::values::Value;
 
 pub(super) const NAME: &str = "orders";
@@ -22,6 +23,17 @@ pub(super) enum Removal {
     Compaction,
     Retention,
     Truncation,
+}
+
+/// How a log loses its newest records.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Loss {
+    /// The new leader gets a higher epoch than all earlier ones.
+    Election,
+    /// The elected replica has led an earlier epoch, and has records from its end that no other replica had.
+    OldLeader,
+    /// The whole cluster returns to older volumes, and uses the later epochs again.
+    Restore,
 }
 
 /// A record. Its id is its index in [`Topic::records`], and is also its key.
@@ -52,6 +64,7 @@ struct Batch {
 pub(super) struct Log {
     pub(super) offsets: Range<i64>,
     highest_end: i64,
+    has_lost_batches: bool,
     batches: Vec<Batch>,
     /// The first offset of each leader epoch after 0, which is its index plus one.
     epoch_starts: Vec<i64>,
@@ -61,6 +74,8 @@ pub(super) struct Log {
 pub(super) struct Topic {
     pub(super) generation: u64,
     copies: u64,
+    /// Increases whenever a broker restarts.
+    pub(super) connection: u64,
     pub(super) logs: Vec<Log>,
     pub(super) records: Vec<Record>,
 }
@@ -98,7 +113,13 @@ impl Log {
 
 impl Topic {
     pub(super) fn new(partitions: i64) -> Self {
-        Self { generation: 0, copies: 0, logs: (0..partitions).map(|_| Log::default()).collect(), records: Vec::new() }
+        Self {
+            generation: 0,
+            copies: 0,
+            connection: 0,
+            logs: (0..partitions).map(|_| Log::default()).collect(),
+            records: Vec::new(),
+        }
     }
 
     pub(super) fn id(&self) -> TopicId {
@@ -187,10 +208,15 @@ impl Topic {
         start
     }
 
-    /// An unclean election. Returns the new end, or `None` if the chosen end would change the outcome of a transaction.
-    pub(super) fn truncate(&mut self, partition: usize, lost_batches: usize) -> Option<i64> {
+    /// An unclean election, or a restore. Returns the new end, or `None` if that end would change the outcome of a transaction.
+    pub(super) fn truncate(&mut self, partition: usize, lost_batches: usize, cause: Loss) -> Option<i64> {
         let log = &self.logs[partition];
-        let kept = log.batches.len().checked_sub(lost_batches)?;
+        let mut kept = log.batches.len().checked_sub(lost_batches)?;
+        if cause == Loss::OldLeader {
+            // An offset of an epoch never gets two records, so whole epochs are lost, and the earlier one was never truncated.
+            kept = log.batches.partition_point(|batch| batch.epoch < log.batches[kept].epoch);
+            (kept > 0 && !log.has_lost_batches).then_some(())?;
+        }
         let end = log.batches[kept].offsets.start;
         if end < log.offsets.start
             || log.batches[kept..].iter().any(|batch| batch.transaction.is_some_and(|first| first < end))
@@ -201,7 +227,23 @@ impl Topic {
         let log = &mut self.logs[partition];
         log.batches.truncate(kept);
         (log.offsets.end, log.open_transaction) = (end, log.open_transaction.filter(|first| *first < end));
-        log.elect();
+        log.has_lost_batches = true;
+        let newest = log.epoch_starts.len();
+        if cause != Loss::Election {
+            log.epoch_starts.retain(|start| *start < end);
+        }
+        match cause {
+            Loss::Election => log.elect(),
+            Loss::OldLeader => {
+                self.produce(partition, false, &[(START_MS, Value::Valid(1)); 3]);
+                let log = &mut self.logs[partition];
+                log.epoch_starts.resize(newest + 1, log.offsets.end);
+            }
+            Loss::Restore => {
+                log.elect();
+                self.connection += 1;
+            }
+        }
         Some(end)
     }
 
@@ -232,6 +274,9 @@ impl Topic {
     ) -> PartitionRead {
         let (log, Cursor { offset, last_epoch }) = (&self.logs[partition as usize], cursor);
         if offset < log.offsets.start {
+            return PartitionRead::OutOfRange;
+        }
+        if last_epoch > Some(log.epoch_starts.len() as i32) {
             return PartitionRead::OutOfRange;
         }
         if let Some((epoch, end_offset)) = last_epoch.map(|epoch| log.end_of(epoch))

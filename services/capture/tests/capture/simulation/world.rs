@@ -59,6 +59,8 @@ pub(super) struct Process {
     pub(super) is_killed: bool,
     /// The number of the version that it has last loaded from the catalog.
     pub(super) loaded: u64,
+    /// The connection of its last fetch.
+    pub(super) connection: u64,
 }
 
 pub(super) struct World {

@@ -1,0 +1,124 @@
+// SPDX-License-Identifier: Apache-2.0
+//! Checks the position of a partition whose leader has rejected it or may have another log, and moves it if necessary.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+use std::time::Duration;
+
+use odradek_capture_iceberg::{Error, PartitionPosition};
+use odradek_model::Offset;
+
+use super::{Round, Session};
+use crate::divergence::{Located, is_same_log, locate};
+use crate::errors::stopped;
+use crate::options::Resume;
+use crate::planted::PlantedBug;
+use crate::probe::{Probe, bounds};
+
+/// After this long, the remaining partitions wait for the next round, so that the other partitions are read and committed meanwhile.
+const ROUND_DURATION: Duration = Duration::from_secs(1);
+
+/// Why a partition cannot be read at its position yet.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Doubt {
+    OutOfRange,
+    Diverged,
+    /// The leader accepts the position, but may have been restored from an older copy since the last check.
+    NewConnection {
+        is_idle: bool,
+        connection: u64,
+    },
+}
+
+impl Session<'_> {
+    /// May be cancelled at any point.
+    pub(super) async fn resolve_doubts(&mut self, mut doubts: Vec<(Doubt, i32)>, round: &mut Round) {
+        let rejected = doubts.iter().filter(|(doubt, _)| *doubt == Doubt::OutOfRange).map(|(_, partition)| *partition);
+        let (rejected, mut logs) = (Vec::from_iter(rejected), BTreeMap::new());
+        if !rejected.is_empty() {
+            match bounds(&mut *self.context.ports.source, self.position.topic_id, &rejected).await {
+                Ok(found) => logs = found,
+                Err(error) => {
+                    round.note(error);
+                    doubts.retain(|(doubt, _)| *doubt != Doubt::OutOfRange);
+                }
+            }
+        }
+        doubts.retain(|(_, partition)| !logs.get(partition).is_some_and(|log| self.skip_gap(*partition, log)));
+        // A partition whose check always fails slowly must not keep the others from their turn.
+        let first = self.context.ports.environment.random() as usize % doubts.len().max(1);
+        doubts.rotate_left(first);
+        doubts.sort_by_key(|(doubt, _)| matches!(doubt, Doubt::NewConnection { is_idle: true, .. }));
+        let started_ms = self.context.ports.environment.now_ms();
+        for (doubt, partition) in doubts {
+            match self.resolve(doubt, partition).await {
+                Ok(has_progress) => round.has_progress |= has_progress,
+                Err(error) => round.note(error),
+            }
+            if self.has_elapsed(started_ms, ROUND_DURATION) {
+                break;
+            }
+        }
+    }
+
+    /// Continues at the log start, and returns true, if the position is before it.
+    fn skip_gap(&mut self, partition: i32, log: &Range<Offset>) -> bool {
+        let position = self.partition(partition);
+        let gap = position.next_offset..log.start;
+        if gap.is_empty() {
+            return false;
+        }
+        (position.next_offset, position.leader_epoch) = (log.start, None);
+        tracing::warn!(
+            topic = %self.context.options.topic, partition, from = gap.start, to = gap.end,
+            "records were deleted before the capture had read them; continuing at the log start"
+        );
+        self.events.gaps.push((partition, gap));
+        true
+    }
+
+    /// Returns whether the position has been confirmed. Otherwise the next fetch comes after a pause, since the leader may
+    /// reject the new position too.
+    async fn resolve(&mut self, doubt: Doubt, partition: i32) -> Result<bool, Error> {
+        let (position, planted) = (&self.position.partitions[&partition], self.context.planted);
+        let probe = &mut Probe { ports: &mut self.context.ports, topic_id: self.position.topic_id, partition };
+        if let Doubt::NewConnection { connection, .. } = doubt
+            && (planted.has(PlantedBug::NewConnectionNotChecked) || is_same_log(probe, position).await?)
+        {
+            self.checked.insert(partition, connection);
+            return Ok(true);
+        }
+        let located = match locate(probe, position, planted).await? {
+            Located::At(located) => located,
+            Located::Unknown => self.ask_user(partition)?,
+        };
+        let (from, to) = (position.next_offset, located.next_offset);
+        if located.divergences != position.divergences {
+            tracing::warn!(
+                topic = %self.context.options.topic, partition, from, to,
+                "the log has lost records that the capture had read; keeping their rows, and continuing at the divergence"
+            );
+            self.events.divergences.push(format!("partition {partition}, from offset {from} back to {to}"));
+        }
+        *self.partition(partition) = located;
+        self.ends.remove(&partition);
+        self.decoder.forget_schemas();
+        Ok(false)
+    }
+
+    /// The position that the user has chosen for a divergence whose offset is unknown.
+    fn ask_user(&self, partition: i32) -> Result<PartitionPosition, Error> {
+        let (options, position) = (&self.context.options, &self.position.partitions[&partition]);
+        let (topic, from) = (&options.topic, position.next_offset);
+        let applies = |resume: &&Resume| (resume.partition, resume.from) == (partition, from);
+        let resume = options.resumes.iter().find(applies).ok_or_else(|| {
+            stopped(format!(
+                "partition {partition} of topic {topic} has lost records that the table contains, and the capture cannot tell \
+                 where the new records begin; compare the records before offset {from} with the table's rows, and pass \
+                 --resume={topic}:{partition}:{from}=OFFSET with the first offset that the table lacks"
+            ))
+        })?;
+        let divergences = position.divergences.saturating_add(1);
+        Ok(PartitionPosition { start: None, divergences, ..PartitionPosition::at(resume.to) })
+    }
+}
