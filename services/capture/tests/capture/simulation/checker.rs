@@ -20,15 +20,6 @@ const YEARS: (i64, i64) = (-62_135_596_800_000, 253_402_300_799_999);
 /// The offsets of a partition in one generation of the topic.
 type Span = (u64, i32, Range<i64>);
 
-/// What any commit has reported, even if it was rolled back later.
-#[derive(Default)]
-pub(super) struct Reports {
-    /// The gaps, and the offsets that were deleted before the table began.
-    gaps: Vec<Span>,
-    /// The generations and partitions with a divergence.
-    divergences: BTreeSet<(u64, i32)>,
-}
-
 /// What the commits that lead to one version of the table have stored.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Content {
@@ -36,6 +27,10 @@ pub(super) struct Content {
     pub(super) ids: BTreeSet<usize>,
     /// The offsets before the position.
     read: Vec<Span>,
+    /// The reported gaps, and the offsets that were deleted before the table began.
+    gaps: Vec<Span>,
+    /// The generations and partitions with a reported divergence.
+    divergences: BTreeSet<(u64, i32)>,
     /// The offsets whose loss the user has accepted.
     accepted: Vec<Span>,
     /// The rows that another program has deleted.
@@ -72,7 +67,6 @@ pub(super) struct Checker<'a> {
     pub(super) profile: &'a Profile,
     pub(super) topic: &'a Topic,
     pub(super) journal: &'a mut Journal,
-    pub(super) reports: &'a mut Reports,
 }
 
 impl Checker<'_> {
@@ -84,7 +78,7 @@ impl Checker<'_> {
         let log_start =
             |partition: i32| if is_current { self.topic.logs[partition as usize].offsets.start } else { i64::MAX };
         if content.read.first().is_none_or(|(before, ..)| *before != generation) {
-            self.reports
+            content
                 .gaps
                 .extend(read.iter().map(|(_, partition, _)| (generation, *partition, 0..log_start(*partition))));
         }
@@ -94,14 +88,14 @@ impl Checker<'_> {
             if offsets.end > log_start(partition) {
                 self.journal.fail(Violation::WrongReport, format!("partition {partition} still has {offsets:?}"));
             }
-            self.reports.gaps.push((generation, partition, offsets));
+            content.gaps.push((generation, partition, offsets));
         }
         for divergence in numbers(summary.get("odradek.divergences")) {
             self.journal.count("reported divergence", format_args!("{divergence:?}"));
             if !self.journal.has("truncation") {
                 self.journal.fail(Violation::WrongReport, format!("the log has not diverged: {divergence:?}"));
             }
-            self.reports.divergences.insert((generation, divergence[0] as i32));
+            content.divergences.insert((generation, divergence[0] as i32));
         }
         if let Some(change) = summary.get("odradek.topic-id") {
             self.journal.count("table continues with another topic", change);
@@ -178,7 +172,7 @@ impl Checker<'_> {
                 None => false,
                 Some(Removal::Compaction | Removal::Truncation) => true,
                 // Once retention has passed the position, the leader no longer reports a divergence before it.
-                Some(Removal::Retention) => record.reuses_offset || contains(&self.reports.gaps, record),
+                Some(Removal::Retention) => record.reuses_offset || contains(&content.gaps, record),
             };
             let may_be_bad = record.value.is_bad() || matches!(record.value, Value::Early(_));
             let is_skipped = may_be_bad && self.profile.on_bad_record == BadRecordPolicy::Skip;
@@ -217,8 +211,8 @@ impl Checker<'_> {
                 (*gap_generation, *partition) == (generation, record.partition) && gap.end > record.offset
             };
             (record.generation, record.removal) == (generation, Some(Removal::Truncation))
-                && !self.reports.divergences.contains(&(generation, record.partition))
-                && !self.reports.gaps.iter().chain(&content.accepted).any(is_later_gap)
+                && !content.divergences.contains(&(generation, record.partition))
+                && !content.gaps.iter().chain(&content.accepted).any(is_later_gap)
         });
         unreported.map(|record| (Violation::WrongReport, format!("the loss of {record:?} was not reported")))
     }

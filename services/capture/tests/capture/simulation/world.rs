@@ -8,7 +8,7 @@ use odradek_capture_iceberg::{Error, ErrorKind, NewTable, Requirement, TableMeta
 use odradek_harness::Random;
 use uuid::Uuid;
 
-use super::checker::{Checker, Reports};
+use super::checker::Checker;
 use super::journal::{Journal, START_MS};
 use super::lake::Lake;
 use super::profile::Profile;
@@ -69,7 +69,6 @@ pub(super) struct World {
     pub(super) journal: Journal,
     pub(super) topic: Topic,
     pub(super) lake: Lake,
-    reports: Reports,
     /// When each schema was registered, by its id.
     pub(super) registered_ms: BTreeMap<i32, i64>,
     pub(super) processes: [Process; WRITERS],
@@ -87,7 +86,6 @@ impl World {
             journal: Journal { now_ms: START_MS, trace: keeps_trace.then(Vec::new), ..Journal::default() },
             topic: Topic::new(random.within(1, 3)),
             lake: Lake::default(),
-            reports: Reports::default(),
             registered_ms: BTreeMap::from([(1, 0)]),
             processes: [Process::default(); WRITERS],
             has_faults: true,
@@ -111,8 +109,8 @@ impl World {
     }
 
     pub(super) fn split(&mut self) -> (&mut Lake, Checker<'_>) {
-        let Self { profile, topic, journal, reports, lake, .. } = self;
-        (lake, Checker { profile, topic, journal, reports })
+        let Self { profile, topic, journal, lake, .. } = self;
+        (lake, Checker { profile, topic, journal })
     }
 
     pub(super) fn set_table(&mut self, table: TableMetadata) {
