@@ -32,6 +32,8 @@ pub(crate) struct Draft {
     writers: [Option<ManifestWriter>; 2],
     added: Totals,
     pub(crate) removed: Totals,
+    /// Further changes of the table, for the same commit.
+    pub(crate) updates: Vec<Update>,
 }
 
 impl Totals {
@@ -59,7 +61,14 @@ impl Draft {
             ..Snapshot::default()
         };
         let manifests = table.view.manifests.iter().filter(|manifest| manifest.live_files() > 0).cloned().collect();
-        Self { snapshot, manifests, writers: [None, None], added: Totals::default(), removed: Totals::default() }
+        Self {
+            snapshot,
+            manifests,
+            writers: [None, None],
+            added: Totals::default(),
+            removed: Totals::default(),
+            updates: Vec::new(),
+        }
     }
 
     pub(crate) async fn add(&mut self, table: &Table, file: DataFile) -> Result<(), Error> {
@@ -167,12 +176,13 @@ impl Draft {
         let checkpoint = table.view.checkpoint.moved_to(&snapshot, stored_rows(&self.manifests), position);
         let settings = metadata.refs.get(MAIN_BRANCH).map_or_default(|main| main.other.clone());
         let reference = Reference { other: settings, ..Reference::branch(snapshot.snapshot_id) };
-        let updates = [
+        let mut updates = vec![
             Update::AddSnapshot { snapshot },
             Update::SetSnapshotRef { ref_name: MAIN_BRANCH.to_owned(), reference },
             set_property(CHECKPOINT_PROPERTY, encode(&checkpoint)),
         ];
-        // A catalog that is not atomic may have lost the schema of the files, and given their field ids to other columns.
+        updates.append(&mut self.updates);
+        // Another program may have changed the schema of the files without a snapshot.
         let mut requirements = table.schema_is_unchanged();
         requirements.push(table.main_is_unchanged());
         table.send(requirements, &updates).await

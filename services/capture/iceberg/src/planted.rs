@@ -12,6 +12,8 @@ pub enum PlantedBug {
     OnlyProperty,
     /// The files of a commit with an unknown outcome are deleted.
     DeletionAfterTimeout,
+    /// A schema is committed without a snapshot, so no requirement tells it from another one with the same ids.
+    SchemaWithoutSnapshot,
 }
 
 /// The planted bug that is switched on, if any.

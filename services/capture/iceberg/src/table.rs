@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! One writer's handle of a table: what it has last loaded, and the commits that add no snapshot.
+//! One writer's handle of a table: what it has last loaded, and the commits that add no rows.
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,13 +10,14 @@ use uuid::Uuid;
 
 use crate::catalog::Catalog;
 use crate::change::{LAST_ADDED_SCHEMA, NewTable, Requirement, Update};
+use crate::draft::{Draft, new_snapshot_id};
 use crate::environment::Environment;
 use crate::error::Error;
 use crate::error::ErrorKind::{Conflict, Stopped};
 use crate::file_name::{data_directory, file_name};
 use crate::manifest::{DataFile, Manifest, stored_rows};
 use crate::metadata::{FORMAT_VERSION, MAIN_BRANCH, PartitionField, PartitionSpec, TableMetadata};
-use crate::planted::Planted;
+use crate::planted::{Planted, PlantedBug};
 use crate::position::{CHECKPOINT_PROPERTY, Checkpoint, Position, encode};
 use crate::storage::{Storage, topic_directory};
 
@@ -203,7 +204,7 @@ impl Table {
 
     /// Switches a planted bug on.
     #[cfg(feature = "planted-bugs")]
-    pub fn plant(&mut self, bug: crate::planted::PlantedBug) {
+    pub fn plant(&mut self, bug: PlantedBug) {
         self.planted.bug = Some(bug);
     }
 
@@ -257,7 +258,7 @@ impl Table {
     /// [`Self::columns`] again, since another writer may have been faster.
     ///
     /// # Errors
-    /// Fails with a conflict if the schema has changed. The commit may still take effect after other errors.
+    /// Fails with a conflict if the table has changed. The commit may still take effect after other errors.
     pub async fn commit_columns(&mut self, wider: &Columns) -> Result<(), Error> {
         let metadata = self.metadata();
         let mut updates = vec![set_property(MAPPING_PROPERTY, wider.mapping())];
@@ -269,7 +270,14 @@ impl Table {
             updates.push(Update::AddSchema { schema, last_column_id: wider.last_column_id() });
             updates.push(Update::SetCurrentSchema { schema_id: LAST_ADDED_SCHEMA });
         }
-        self.send(self.schema_is_unchanged(), &updates).await
+        if self.planted.has(PlantedBug::SchemaWithoutSnapshot) {
+            return self.send(self.schema_is_unchanged(), &updates).await;
+        }
+        // A catalog that is not atomic may replace this schema with another one that has the same ids. Only the random id of
+        // a snapshot lets the next commit require this very schema.
+        let (mut draft, position) = (Draft::new(self, new_snapshot_id(self)), self.position().cloned());
+        draft.updates = updates;
+        draft.commit(self, "append", position.as_ref(), BTreeMap::new()).await
     }
 
     /// Commits to this very table. After a success or a conflict, the view is newer than the attempt.

@@ -139,12 +139,15 @@ fn each_planted_bug_is_found() {
         AbortedRecordsRead, ClaimNotChecked, ClaimNotCompleted, EpochsAlwaysTrusted, FailedLookupIsBadRecord,
         NewConnectionNotChecked, OnlyLastEpoch,
     };
-    use odradek_capture_iceberg::PlantedBug::{DeletionAfterTimeout, OnlyProperty, OnlySummary, PositionNotCompared};
+    use odradek_capture_iceberg::PlantedBug::{
+        DeletionAfterTimeout, OnlyProperty, OnlySummary, PositionNotCompared, SchemaWithoutSnapshot,
+    };
     let bugs = [
         (Bug::Table(PositionNotCompared), Violation::Repeated, 1),
         (Bug::Table(OnlySummary), Violation::Repeated, 1),
         (Bug::Table(OnlyProperty), Violation::Lost, 1),
         (Bug::Table(DeletionAfterTimeout), Violation::MissingFile, 1),
+        (Bug::Table(SchemaWithoutSnapshot), Violation::WrongRow, 7),
         (Bug::Writer(AbortedRecordsRead), Violation::Uncommitted, 6),
         (Bug::Writer(FailedLookupIsBadRecord), Violation::WronglyBad, 6),
         (Bug::Writer(ClaimNotChecked), Violation::Repeated, 270),

@@ -166,12 +166,6 @@ impl Link {
             self.wait(30).await;
         }
         let world = &mut *self.world.lock();
-        let current = world.lake.table.as_ref().expect("it has been checked");
-        // No requirement can tell two schemas with the same ids apart. See "Catalogs" in `docs/protocol/tables.md`.
-        let ids = |table: &TableMetadata| (table.current_schema_id, table.last_column_id);
-        if is_loaded(world) && ids(current) == ids(&next) && current.schema() != next.schema() {
-            return Err(ErrorKind::Conflict.because("the schema has changed"));
-        }
         match world.lake.commits - base {
             0 => {}
             1..=MAX_OVERWRITTEN_COMMITS => world.journal.count("commit overwritten", format_args!("by {self:?}")),
