@@ -21,6 +21,7 @@ pub(crate) struct Start {
 
 pub(crate) async fn find_start(
     stored: Option<Position>,
+    last_restart: Option<Position>,
     topic: Topic,
     options: &TableOptions,
     ports: &mut Ports,
@@ -30,8 +31,15 @@ pub(crate) async fn find_start(
     }
     let restart = options.restarts.iter().find(|restart| restart.topic_id == topic.id).filter(|_| stored.is_some());
     let at = |(partition, log): (i32, Range<Offset>)| {
-        let is_at_end = restart.is_some_and(|restart| restart.from == RestartFrom::End);
-        (partition, PartitionPosition::at(if is_at_end { log.end } else { log.start }))
+        let offset = match (restart.map(|restart| restart.from), &last_restart) {
+            // After a rollback, the end is where the topic ended at the first restart. A partition may be newer than that.
+            (Some(RestartFrom::End), Some(first)) if first.topic_id == topic.id => {
+                first.partitions.get(&partition).map_or(0, |position| position.start.unwrap_or(log.end))
+            }
+            (Some(RestartFrom::End), _) => log.end,
+            (Some(RestartFrom::Beginning) | None, _) => log.start,
+        };
+        (partition, PartitionPosition::at(offset))
     };
     let all: Vec<i32> = (0..topic.partitions).collect();
     let partitions = bounds(&mut *ports.source, topic.id, &all).await?.into_iter().map(at).collect();

@@ -122,7 +122,8 @@ impl<'a> Session<'a> {
         let sink = sink::open(destination, options, Arc::clone(&environment), *planted).await?;
         context.status.update(|status| status.location = Some(sink.location()));
         let stored = sink.position().cloned();
-        let Start { position, replacement } = resume::find_start(stored, topic, options, ports).await?;
+        let Start { position, replacement } =
+            resume::find_start(stored, sink.last_restart()?, topic, options, ports).await?;
         if let Some(change) = &replacement {
             tracing::info!(topic = %options.topic, change, "the topic has a new id; continuing the table with it");
         }

@@ -10,8 +10,8 @@ use crate::file_name::DAY_MS;
 use crate::manifest::DataFile;
 use crate::metadata::TableMetadata;
 use crate::planted::PlantedBug;
-use crate::position::Position;
-use crate::table::Table;
+use crate::position::{Position, RESTART_PROPERTY, encode, parse};
+use crate::table::{Table, set_property};
 
 /// Each conflict means that another commit has succeeded. After this many, the caller backs off.
 const MAX_ATTEMPTS: usize = 4;
@@ -75,6 +75,15 @@ impl Table {
             written_ms: None,
             attempted: None,
         }
+    }
+
+    /// The first position in the topic that has last replaced another one. It remains after a rollback to the earlier topic.
+    ///
+    /// # Errors
+    /// Fails if the table's property is invalid.
+    pub fn last_restart(&self) -> Result<Option<Position>, Error> {
+        let text = self.metadata().properties.get(RESTART_PROPERTY);
+        text.map(|text| parse(text, RESTART_PROPERTY, self.metadata())).transpose()
     }
 
     /// Whether the field ids of the rows that were buffered for `append` still mean the same columns. They do not once the table
@@ -148,6 +157,9 @@ impl Table {
         let mut draft = Draft::new(self, append.snapshot_id);
         for file in &append.files {
             draft.add(self, file.clone()).await?;
+        }
+        if append.start().is_some_and(|start| start.topic_id != to.topic_id) {
+            draft.updates.push(set_property(RESTART_PROPERTY, encode(to)));
         }
         append.attempted = Some(self.metadata().last_sequence_number + 1);
         draft.commit(self, "append", Some(to), summary.clone()).await

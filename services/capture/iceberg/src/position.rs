@@ -17,6 +17,8 @@ use crate::planted::{Planted, PlantedBug};
 pub(crate) const POSITION_KEY: &str = "odradek.capture.position";
 /// The table property with the [`Checkpoint`].
 pub(crate) const CHECKPOINT_PROPERTY: &str = "odradek.capture.checkpoint";
+/// The table property with the first [`Position`] in the topic that has last replaced another one.
+pub(crate) const RESTART_PROPERTY: &str = "odradek.capture.restart";
 /// With this table property, a user declares that a snapshot is at the position of the checkpoint. The value also names that
 /// checkpoint, or else a later rollback to the snapshot would take the position of a newer one.
 const ACCEPTED_PROPERTY: &str = "odradek.capture.accepted-snapshot";
@@ -162,7 +164,7 @@ pub(crate) struct Checkpoint {
     position: Option<Position>,
 }
 
-fn parse<T: DeserializeOwned>(text: &str, key: &str, table: &TableMetadata) -> Result<T, Error> {
+pub(crate) fn parse<T: DeserializeOwned>(text: &str, key: &str, table: &TableMetadata) -> Result<T, Error> {
     serde_json::from_str(text).map_err(|error| {
         Stopped.because(format!(
             "{key} of the table at {} is invalid: {error}; restore its previous value",

@@ -49,6 +49,10 @@ impl Sink for IcebergSink {
         self.append.start()
     }
 
+    fn last_restart(&self) -> Result<Option<Position>, Error> {
+        self.table.last_restart()
+    }
+
     fn columns(&self) -> &Columns {
         self.table.columns()
     }

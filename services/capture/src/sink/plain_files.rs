@@ -199,6 +199,10 @@ impl Sink for PlainFiles {
         self.position.as_ref()
     }
 
+    fn last_restart(&self) -> Result<Option<Position>, Error> {
+        Ok(None)
+    }
+
     fn columns(&self) -> &Columns {
         &self.columns
     }

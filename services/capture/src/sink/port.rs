@@ -22,6 +22,9 @@ pub(crate) trait Sink: Send {
     /// The position at which the uncommitted files begin. `None` for a table without a commit.
     fn position(&self) -> Option<&Position>;
 
+    /// The first position in the topic that has last replaced another one, if a rollback can return to that other topic.
+    fn last_restart(&self) -> Result<Option<Position>, Error>;
+
     /// Each asynchronous method may change them.
     fn columns(&self) -> &Columns;
 

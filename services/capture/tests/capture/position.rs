@@ -209,6 +209,27 @@ async fn a_table_continues_with_a_copy_of_its_topic_and_with_another_topic_only_
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_restart_at_the_end_skips_nothing_more_after_a_rollback_to_the_earlier_topic() {
+    let mut world = World::new(KINDS[0]);
+    world.options.restarts = vec![Restart { topic_id: topic_id(2), from: RestartFrom::End }];
+    world.produce(0, 1, "a");
+    let _writer = world.start();
+    settle().await;
+    let earlier = world.metadata().await.current_snapshot_id.unwrap();
+    world.topic.0.lock().id = topic_id(2);
+    world.topic.change(0, |log| *log = Log::default());
+    world.produce(0, 3, "other");
+    settle().await;
+    world.produce(0, 2, "other");
+    settle().await;
+    assert_eq!(world.offsets(0).await, [0, 3, 4]);
+    world.roll_back(earlier).await;
+    assert_eq!(world.offsets(0).await, [0]);
+    settle().await;
+    assert_eq!(world.offsets(0).await, [0, 3, 4]);
+}
+
+#[tokio::test(start_paused = true)]
 async fn two_writers_that_are_killed_on_a_faulty_store_write_each_offset_once() {
     for kind in KINDS {
         let mut world = World::new(kind);

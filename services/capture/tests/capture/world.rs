@@ -10,7 +10,7 @@ use odradek_capture::{
     TableOptions, TableStatus, Writer,
 };
 use odradek_capture_columns::{Origin, read_origins};
-use odradek_capture_iceberg::{StoreCatalog, TableMetadata};
+use odradek_capture_iceberg::{MAIN_BRANCH, Reference, StoreCatalog, TableMetadata, Update};
 use odradek_model::TopicName;
 use odradek_objects::MemoryStore;
 use tokio::task::JoinHandle;
@@ -137,8 +137,17 @@ impl World {
         Running { status: writer.status(), stop: stop.clone(), task: tokio::spawn(writer.run(stop)) }
     }
 
+    fn catalog(&self) -> StoreCatalog {
+        StoreCatalog::new(storage(self.store.clone()), self.clock.clone())
+    }
+
     pub(crate) async fn metadata(&self) -> TableMetadata {
-        StoreCatalog::new(storage(self.store.clone()), self.clock.clone()).load("orders").await.unwrap().unwrap()
+        self.catalog().load("orders").await.unwrap().unwrap()
+    }
+
+    pub(crate) async fn roll_back(&self, snapshot_id: i64) {
+        let (ref_name, reference) = (MAIN_BRANCH.to_owned(), Reference::branch(snapshot_id));
+        self.catalog().commit("orders", &[], &[Update::SetSnapshotRef { ref_name, reference }]).await.unwrap();
     }
 
     /// The key and the content of each file that a reader sees.
