@@ -26,6 +26,7 @@ pub mod schema_records;
 pub mod schema_values;
 pub mod schemas;
 pub mod share_journal;
+pub mod table_keys;
 pub mod table_rows;
 pub mod tiered_objects;
 
@@ -35,7 +36,7 @@ use arbitrary::Unstructured;
 pub type Target = fn(&mut Unstructured<'_>) -> arbitrary::Result<()>;
 
 /// The targets, by the names of their programs and of their folders in `tests/fuzz/corpus`.
-pub const TARGETS: [(&str, Target); 19] = [
+pub const TARGETS: [(&str, Target); 20] = [
     ("batches", batches::check),
     ("client_metrics", client_metrics::check),
     ("frames", frames::check),
@@ -53,6 +54,7 @@ pub const TARGETS: [(&str, Target); 19] = [
     ("schema_values", schema_values::check),
     ("schemas", schemas::check),
     ("share_journal", share_journal::check),
+    ("table_keys", table_keys::check),
     ("table_rows", table_rows::check),
     ("tiered_objects", tiered_objects::check),
 ];

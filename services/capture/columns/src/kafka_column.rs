@@ -46,7 +46,7 @@ pub(crate) struct KafkaIds {
     pub(crate) offset: i32,
     leader_epoch: i32,
     pub(crate) timestamp: i32,
-    key: i32,
+    pub(crate) key: i32,
     headers: i32,
     header: i32,
     header_key: i32,

@@ -11,6 +11,9 @@ use crate::error::Error;
 /// A footer takes about 150 bytes for each chunk, so this is enough for 1,000 columns in 25 row groups.
 const MAX_FOOTER_BYTES: usize = 4 << 20;
 
+/// The end of a file that contains any acceptable footer, with its length and the magic number.
+pub const MAX_TAIL_BYTES: usize = MAX_FOOTER_BYTES + 8;
+
 /// The levels of a schema: a list takes two, and other programs may add some.
 const MAX_DEPTH: usize = 4 * odradek_registry_formats::MAX_SHAPE_DEPTH;
 

@@ -37,18 +37,33 @@ const MAX_WORK: u64 = 16 << 30;
 /// # Errors
 /// Fails if a file is damaged, exceeds a bound, was not written by the capture, or does not match the schema.
 pub fn merge_parquet(schema: &TableSchema, last_column_id: i32, files: &[Bytes]) -> Result<ParquetFile, Error> {
+    let whole: Vec<_> = files.iter().map(|file| (file.clone(), Vec::new())).collect();
+    merge_parquet_without(schema, last_column_id, &whole)
+}
+
+/// As [`merge_parquet`], but leaves out the listed rows of each file. Their positions count from 0, and must ascend.
+///
+/// # Errors
+/// Fails as [`merge_parquet`] does.
+pub fn merge_parquet_without(
+    schema: &TableSchema,
+    last_column_id: i32,
+    files: &[(Bytes, Vec<u32>)],
+) -> Result<ParquetFile, Error> {
+    assert!(files.iter().all(|(_, deleted)| deleted.is_sorted_by(|left, right| left < right)), "the rows must ascend");
     let (layout, ids) = (Layout::new(schema, last_column_id)?, KafkaIds::find(schema)?);
     contain_panic(|| {
-        let inputs: Vec<_> = files.iter().map(|file| Input::open(file, &layout, &ids)).collect::<Result<_, _>>()?;
+        let inputs: Vec<_> =
+            files.iter().map(|(file, _)| Input::open(file, &layout, &ids)).collect::<Result<_, _>>()?;
         let mut file = writer::create(&layout)?;
         let mut progress = Progress::default();
-        for parts in row_groups(&inputs) {
+        for parts in row_groups(&inputs, files) {
             let mut group = file.next_row_group()?;
             for (index, leaf) in layout.leaves.iter().enumerate() {
                 let mut chunk = group.next_column()?.expect("the file has each leaf");
                 let mut output = Output { writer: chunk.untyped(), leaf, progress: &mut progress };
-                for (input, part) in &parts {
-                    input.copy(part, index, &mut output)?;
+                for part in &parts {
+                    part.copy(index, &mut output)?;
                 }
                 chunk.close()?;
                 progress.closed_bytes += std::mem::take(&mut progress.open_bytes);
@@ -60,18 +75,27 @@ pub fn merge_parquet(schema: &TableSchema, last_column_id: i32, files: &[Bytes])
 }
 
 /// For each row group of the result, the row groups that it joins.
-fn row_groups(inputs: &[Input]) -> Vec<Vec<(&Input, &RowGroupMetaData)>> {
+fn row_groups<'a>(inputs: &'a [Input], files: &'a [(Bytes, Vec<u32>)]) -> Vec<Vec<Part<'a>>> {
     let mut groups = Vec::<Vec<_>>::new();
     let (mut bytes, mut entries) = (0_i64, 0_i64);
-    for input in inputs {
-        for part in input.file.metadata.row_groups().iter().filter(|part| part.num_rows() > 0) {
+    for (input, (_, deleted)) in inputs.iter().zip(files) {
+        let (mut next_row, mut deleted) = (0, &deleted[..]);
+        for part in input.file.metadata.row_groups() {
+            let first_row = next_row;
+            next_row += part.num_rows();
+            let (within, behind) = deleted.split_at(deleted.partition_point(|row| i64::from(*row) < next_row));
+            deleted = behind;
+            if within.len() as i64 == part.num_rows() {
+                continue;
+            }
+            let kept = Part { input, group: part, first_row, deleted: within };
             let part_entries = part.columns().iter().map(ColumnChunkMetaData::num_values).max().unwrap_or(0);
             (bytes, entries) = (bytes.saturating_add(part.total_byte_size()), entries.saturating_add(part_entries));
             if let Some(group) = groups.last_mut().filter(|_| bytes <= ROW_GROUP_BYTES && entries <= ROW_GROUP_ENTRIES)
             {
-                group.push((input, part));
+                group.push(kept);
             } else {
-                groups.push(vec![(input, part)]);
+                groups.push(vec![kept]);
                 (bytes, entries) = (part.total_byte_size(), part_entries);
             }
         }
@@ -106,17 +130,65 @@ impl Input {
         let sources = layout.leaves.iter().map(|leaf| find_source(leaf, &file.leaves)).collect::<Result<_, _>>()?;
         Ok(Self { file, sources })
     }
+}
 
-    fn copy(&self, part: &RowGroupMetaData, leaf: usize, output: &mut Output<'_, '_>) -> Result<(), Error> {
+/// A row group of an input.
+struct Part<'a> {
+    input: &'a Input,
+    group: &'a RowGroupMetaData,
+    /// The position of its first row in the file.
+    first_row: i64,
+    /// The positions in the file of its rows that are left out.
+    deleted: &'a [u32],
+}
+
+/// Keeps the items whose flag is set.
+fn retain<T>(items: &mut Vec<T>, flags: impl IntoIterator<Item = bool>) {
+    let mut flags = flags.into_iter();
+    items.retain(|_| flags.next() == Some(true));
+}
+
+impl Part<'_> {
+    /// Reads a leaf of the file, without the entries of the deleted rows.
+    fn read(&self, leaf: usize, mut consume: impl FnMut(Levels, Batch) -> Result<(), Error>) -> Result<(), Error> {
+        let file = &self.input.file;
+        if self.deleted.is_empty() {
+            return file.read(self.group, leaf, consume);
+        }
+        let (present, mut deleted) = (file.leaves[leaf].last().definition, self.deleted.iter().peekable());
+        let (mut row, mut is_kept) = (self.first_row - 1, true);
+        file.read(self.group, leaf, |mut levels, mut batch| {
+            let mut kept = Vec::with_capacity(levels.definition.len());
+            for entry in 0..levels.definition.len() {
+                if levels.repetition.get(entry).is_none_or(|level| *level == 0) {
+                    row += 1;
+                    is_kept = deleted.next_if(|next| i64::from(**next) == row).is_none();
+                }
+                kept.push(is_kept);
+            }
+            let values =
+                kept.iter().zip(&levels.definition).filter(|(_, level)| **level == present).map(|(kept, _)| *kept);
+            match &mut batch {
+                Batch::Numbers(all) => retain(all, values),
+                Batch::Decimals(all) => retain(all, values),
+                Batch::Bytes(all) => retain(all, values),
+            }
+            retain(&mut levels.definition, kept.iter().copied());
+            retain(&mut levels.repetition, kept);
+            if levels.definition.is_empty() { Ok(()) } else { consume(levels, batch) }
+        })
+    }
+
+    fn copy(&self, leaf: usize, output: &mut Output<'_, '_>) -> Result<(), Error> {
         let nulls = Batch::empty(&output.leaf.primitive);
-        match self.sources[leaf] {
-            Source::Same(index) => self.file.read(part, index, |levels, batch| output.write(&levels, &batch)),
-            Source::Sibling(index, shared) => self.file.read(part, index, |levels, _| {
+        match self.input.sources[leaf] {
+            Source::Same(index) => self.read(index, |levels, batch| output.write(&levels, &batch)),
+            Source::Sibling(index, shared) => self.read(index, |levels, _| {
                 output.progress.work += levels.definition.len() as u64;
                 output.write(&cut_levels(&levels, shared), &nulls)
             }),
             Source::Missing => {
-                let rows = part.num_rows() as usize;
+                let rows = self.group.num_rows() as usize - self.deleted.len();
                 (0..rows).step_by(BATCH_ROWS).try_for_each(|start| {
                     let zeros = vec![0; BATCH_ROWS.min(rows - start)];
                     output.write(&Levels { definition: zeros.clone(), repetition: zeros }, &nulls)

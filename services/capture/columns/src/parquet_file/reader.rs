@@ -1,23 +1,20 @@
 // SPDX-License-Identifier: Apache-2.0
 //! Reads the leaves of an untrusted file in batches, with bounded memory.
 //!
-//! Only what the capture writes is accepted: pages of version 1, compressed with zstd, plain or with a dictionary.
+//! Only what the capture writes is accepted: its types, in pages that are compressed with zstd.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::sync::Arc;
 
 use bytes::Bytes;
-use parquet::basic::{Compression, Encoding};
-use parquet::column::page::{Page, PageMetadata, PageReader};
-use parquet::column::reader::{ColumnReader, ColumnReaderImpl, get_column_reader};
+use parquet::basic::Compression;
+use parquet::column::reader::{ColumnReader, ColumnReaderImpl};
 use parquet::data_type::{DataType, FixedLenByteArray};
-use parquet::errors::{ParquetError, Result as ParquetResult};
 use parquet::file::metadata::{ParquetMetaData, RowGroupMetaData};
-use parquet::file::serialized_reader::SerializedPageReader;
+use parquet::file::reader::ChunkReader as _;
 
-use super::footer;
 use super::layout::{self, Leaf};
 use super::writer::{Batch, Levels};
+use super::{footer, pages};
 use crate::error::Error;
 use crate::schema::Primitive;
 
@@ -36,7 +33,7 @@ pub(super) fn contain_panic<T>(work: impl FnOnce() -> Result<T, Error>) -> Resul
 }
 
 pub(super) struct FileReader {
-    bytes: Arc<Bytes>,
+    bytes: Bytes,
     pub(super) metadata: ParquetMetaData,
     pub(super) leaves: Vec<Leaf>,
 }
@@ -55,7 +52,7 @@ impl FileReader {
         if rows != metadata.file_metadata().num_rows() {
             return Err(Error::file("the row groups do not have the rows of the file"));
         }
-        Ok(Self { bytes: Arc::new(bytes.clone()), metadata, leaves })
+        Ok(Self { bytes: bytes.clone(), metadata, leaves })
     }
 
     /// Passes all entries of a leaf in one row group to `consume`, in batches of whole rows.
@@ -93,24 +90,13 @@ impl FileReader {
         if is_negative || !matches!(chunk.compression(), Compression::ZSTD(_)) {
             return Err(Error::file("a column has an invalid position, or is not compressed with zstd"));
         }
-        let compressed = chunk.clone().into_builder().set_compression(Compression::UNCOMPRESSED).build()?;
-        let pages = BoundedPages {
-            compressed: SerializedPageReader::new(
-                Arc::clone(&self.bytes),
-                &compressed,
-                group.num_rows() as usize,
-                None,
-            )?,
-            bytes_left: MAX_CHUNK_BYTES,
-            // A dictionary has no more values than the data pages.
-            dictionary_values_left: MAX_CHUNK_ENTRIES,
-            entries_left: MAX_CHUNK_ENTRIES,
-        };
-        Ok(get_column_reader(chunk.column_descr_ptr(), Box::new(pages)))
+        let (start, length) = chunk.byte_range();
+        let content = self.bytes.get_bytes(start, length as usize)?;
+        pages::column_reader(chunk, content, MAX_CHUNK_BYTES, MAX_CHUNK_ENTRIES)
     }
 }
 
-fn read_batch(reader: &mut ColumnReader, primitive: &Primitive) -> Result<(usize, Levels, Batch), Error> {
+pub(super) fn read_batch(reader: &mut ColumnReader, primitive: &Primitive) -> Result<(usize, Levels, Batch), Error> {
     let is_decimal = matches!(primitive, Primitive::Decimal { .. });
     let bits = |number: f64| number.to_bits().cast_signed();
     match reader {
@@ -144,55 +130,4 @@ fn read_as<T: DataType, V>(
 fn unscaled(bytes: &FixedLenByteArray) -> i128 {
     let sign = if bytes.data().first().is_some_and(|first| *first >= 0x80) { -1 } else { 0 };
     bytes.data().iter().fold(sign, |high, byte| high << 8 | i128::from(*byte))
-}
-
-/// Decompresses the pages of a chunk. The crate `parquet` would allocate whatever their headers claim.
-struct BoundedPages {
-    compressed: SerializedPageReader<Bytes>,
-    bytes_left: usize,
-    dictionary_values_left: usize,
-    entries_left: usize,
-}
-
-impl BoundedPages {
-    fn decompress(&mut self, page: &mut Page) -> Option<()> {
-        let (buffer, count, count_left) = match page {
-            Page::DataPage { buf, num_values, encoding: Encoding::PLAIN | Encoding::RLE_DICTIONARY, .. } => {
-                (buf, *num_values, &mut self.entries_left)
-            }
-            Page::DictionaryPage { buf, num_values, .. } => (buf, *num_values, &mut self.dictionary_values_left),
-            _ => return None,
-        };
-        *count_left = count_left.checked_sub(count as usize)?;
-        let size = usize::try_from(zstd::zstd_safe::get_frame_content_size(buffer).ok()??).ok()?;
-        self.bytes_left = self.bytes_left.checked_sub(size)?;
-        *buffer = zstd::bulk::decompress(buffer, size).ok()?.into();
-        Some(())
-    }
-}
-
-impl PageReader for BoundedPages {
-    fn get_next_page(&mut self) -> ParquetResult<Option<Page>> {
-        let Some(mut page) = self.compressed.get_next_page()? else { return Ok(None) };
-        match self.decompress(&mut page) {
-            Some(()) => Ok(Some(page)),
-            None => Err(ParquetError::General("a page is damaged, too large, or in another encoding".to_owned())),
-        }
-    }
-
-    fn peek_next_page(&mut self) -> ParquetResult<Option<PageMetadata>> {
-        self.compressed.peek_next_page()
-    }
-
-    fn skip_next_page(&mut self) -> ParquetResult<()> {
-        self.compressed.skip_next_page()
-    }
-}
-
-impl Iterator for BoundedPages {
-    type Item = ParquetResult<Page>;
-
-    fn next(&mut self) -> Option<Self::Item> {
-        self.get_next_page().transpose()
-    }
 }

@@ -6,6 +6,7 @@
 mod evolution;
 mod hostile;
 mod merge;
+mod projection;
 mod random;
 mod samples;
 mod schema;

@@ -2,7 +2,9 @@
 //! The statistics of files, and merges of files that are old, damaged or hostile.
 
 use bytes::Bytes;
-use odradek_capture_columns::{ColumnStatistics, Error, Origin, Record, Statistics, read_origins};
+use odradek_capture_columns::{
+    ColumnStatistics, Error, Origin, Record, Statistics, merge_parquet_without, read_origins,
+};
 use odradek_harness::Random;
 use odradek_registry_formats::Format;
 use parquet::file::reader::{FileReader as _, SerializedFileReader};
@@ -70,6 +72,10 @@ fn rows_that_span_batches_and_pages_are_merged() {
     let merged = table.merge(&[file]).unwrap().bytes;
     let expected: Vec<_> = (0..21_000).map(|row| json!({"a": [null, {"x": row}]})).collect();
     assert_rows(&expected, read_parquet(&merged, &table.columns));
+    // Whole batches are left out too.
+    let inputs = [(merged, (1..20_999).collect())];
+    let ends = merge_parquet_without(table.columns.schema(), table.columns.last_column_id(), &inputs).unwrap();
+    assert_rows(&[expected[0].clone(), expected[20_999].clone()], read_parquet(&ends.bytes, &table.columns));
 }
 
 #[test]

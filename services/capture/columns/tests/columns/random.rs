@@ -1,7 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
 //! Random schemas and values come back equal: from both kinds of files, between bad records, and after merges.
 
-use odradek_capture_columns::read_origins;
+use bytes::Bytes;
+use odradek_capture_columns::{merge_parquet_without, read_origins};
+use odradek_harness::Random;
 use odradek_registry_formats::Format;
 use serde_json::json;
 
@@ -50,6 +52,17 @@ fn check(format: Format, seed: u64) {
     let origins = read_origins(&merged).unwrap();
     assert!(origins.iter().map(|origin| origin.offset).eq(0..all_rows.len() as i64));
     assert!(origins.iter().filter(|origin| origin.error.is_some()).map(|origin| origin.offset).eq(bad));
+
+    let (mut random, mut is_kept) = (Random::new(seed), Vec::new());
+    let without_some = |file: Bytes| {
+        let first = is_kept.len();
+        is_kept.extend(read_origins(&file).unwrap().iter().map(|_| !random.one_in(3)));
+        (file, (0..).zip(&is_kept[first..]).filter(|(_, is_kept)| !**is_kept).map(|(row, _)| row).collect())
+    };
+    let inputs = Vec::from_iter(files.into_iter().map(without_some));
+    let merged = merge_parquet_without(table.columns.schema(), table.columns.last_column_id(), &inputs).unwrap();
+    let kept = Vec::from_iter(all_rows.into_iter().zip(is_kept).filter(|(_, is_kept)| *is_kept).map(|(row, _)| row));
+    assert_rows(&kept, read_parquet(&merged.bytes, &table.columns));
 }
 
 fn check_seeds(format: Format) {
