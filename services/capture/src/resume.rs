@@ -3,7 +3,7 @@
 
 use std::ops::Range;
 
-use odradek_capture_iceberg::{Error, PartitionPosition, Position};
+use odradek_capture_iceberg::{Error, PartitionPosition, Position, ScanState};
 use odradek_model::Offset;
 
 use crate::divergence::behind_last_record;
@@ -43,7 +43,7 @@ pub(crate) async fn find_start(
     };
     let all: Vec<i32> = (0..topic.partitions).collect();
     let partitions = bounds(&mut *ports.source, topic.id, &all).await?.into_iter().map(at).collect();
-    let mut position = Position { topic_id: topic.id, partitions };
+    let mut position = Position { topic_id: topic.id, partitions, scan: ScanState::default() };
     let Some(stored) = stored else { return Ok(Start { position, replacement: None }) };
     let replacement = Some(format!("{} is replaced by {}", stored.topic_id, topic.id));
     if restart.is_some() {

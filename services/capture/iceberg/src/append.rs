@@ -2,11 +2,12 @@
 //! Adds the records between two positions to a table, exactly once. See "Commits" in `docs/protocol/tables.md`.
 use std::collections::BTreeMap;
 
-use odradek_capture_columns::ParquetFile;
+use odradek_capture_columns::{Columns, ParquetFile, merge_parquet_without};
 
 use crate::draft::{Draft, new_snapshot_id};
 use crate::error::{Error, ErrorKind};
 use crate::file_name::DAY_MS;
+use crate::key_changes::KeyChanges;
 use crate::manifest::DataFile;
 use crate::metadata::TableMetadata;
 use crate::planted::PlantedBug;
@@ -26,6 +27,8 @@ pub struct Append {
     /// All attempts use this id.
     snapshot_id: i64,
     files: Vec<DataFile>,
+    /// Only if the table has one row for each key.
+    changes: Option<KeyChanges>,
     /// The lowest deadline of the files.
     deadline: i64,
     /// When the first file was written.
@@ -51,6 +54,11 @@ impl Append {
         self.start.as_ref()
     }
 
+    /// If the table has one row for each key, the caller has to report each record here.
+    pub fn key_changes(&mut self) -> Option<&mut KeyChanges> {
+        self.changes.as_mut()
+    }
+
     /// Whether the files are sure to exist for as long as the next snapshot of `table` needs them.
     fn has_usable_files(&self, table: &TableMetadata, now_ms: i64) -> bool {
         // If an attempt took effect and was rolled back, an expiry deletes its files.
@@ -63,6 +71,19 @@ impl Append {
     }
 }
 
+/// The file without these rows, unless it has no others.
+fn without_rows(file: &ParquetFile, rows: &[u32], columns: &Columns) -> Result<Option<ParquetFile>, Error> {
+    if rows.len() as i64 == file.statistics.record_count {
+        return Ok(None);
+    }
+    if rows.is_empty() {
+        return Ok(Some(file.clone()));
+    }
+    merge_parquet_without(columns.schema(), columns.last_column_id(), &[(file.bytes.clone(), rows.to_vec())])
+        .map(Some)
+        .map_err(|error| ErrorKind::Unavailable.because(error.to_string()))
+}
+
 impl Table {
     /// Begins an append at [`Self::position`]. Call this before buffering the first row.
     pub fn begin(&self) -> Append {
@@ -71,6 +92,7 @@ impl Table {
             generation: self.generation,
             snapshot_id: new_snapshot_id(self),
             files: Vec::new(),
+            changes: self.index.as_ref().map(|index| KeyChanges::new(index.hasher.clone())),
             deadline: i64::MAX,
             written_ms: None,
             attempted: None,
@@ -94,11 +116,21 @@ impl Table {
 
     /// Stores a file whose rows all belong to `day`, which counts from 1970. Readers do not see it before the commit.
     ///
+    /// A table with one row for each key ignores the day, and leaves out the rows that later records have already replaced.
+    ///
     /// # Errors
     /// Fails if the store does. `append` is then unchanged.
     pub async fn write_file(&self, append: &mut Append, day: i32, file: &ParquetFile) -> Result<(), Error> {
         let now_ms = self.config.environment.now_ms();
-        append.files.push(self.upload(day, file).await?);
+        if let Some(changes) = &mut append.changes {
+            let replaced = changes.replaced_in_buffer(file.statistics.record_count);
+            if let Some(remainder) = without_rows(file, replaced, self.columns())? {
+                append.files.push(self.upload(None, &remainder).await?);
+            }
+            changes.finish_buffer();
+        } else {
+            append.files.push(self.upload(Some(day), file).await?);
+        }
         append.deadline = append.deadline.min(self.deadline());
         append.written_ms.get_or_insert(now_ms);
         Ok(())
@@ -154,15 +186,27 @@ impl Table {
         to: &Position,
         summary: &BTreeMap<String, String>,
     ) -> Result<(), Error> {
+        // Another program may have moved the rows since the last attempt.
+        self.update_index().await?;
+        let delete_file = match self.index.as_ref().zip(append.changes.as_ref()) {
+            Some((index, changes)) => self.upload_deletes(&index.find_deletes(changes, &append.files)?).await?,
+            None => None,
+        };
+        // Before other programs commit a rewrite of files, they look for new deletes in the snapshots with these operations.
+        let operation = match delete_file {
+            None => "append",
+            Some(_) if append.files.is_empty() => "delete",
+            Some(_) => "overwrite",
+        };
         let mut draft = Draft::new(self, append.snapshot_id);
-        for file in &append.files {
+        for file in append.files.iter().chain(&delete_file) {
             draft.add(self, file.clone()).await?;
         }
         if append.start().is_some_and(|start| start.topic_id != to.topic_id) {
             draft.updates.push(set_property(RESTART_PROPERTY, encode(to)));
         }
         append.attempted = Some(self.metadata().last_sequence_number + 1);
-        draft.commit(self, "append", Some(to), summary.clone()).await
+        draft.commit(self, operation, Some(to), summary.clone()).await
     }
 
     /// Only a planted bug calls this.

@@ -6,7 +6,7 @@ use serde_json::Map;
 
 use crate::change::Update;
 use crate::error::Error;
-use crate::manifest::{DataFile, Entry, Manifest, ManifestWriter, Status, encode_manifest_list, stored_rows};
+use crate::manifest::{Content, DataFile, Entry, Manifest, ManifestWriter, Status, encode_manifest_list, stored_rows};
 use crate::metadata::{MAIN_BRANCH, Reference, Snapshot};
 use crate::position::{CHECKPOINT_PROPERTY, POSITION_KEY, Position, encode};
 use crate::table::{Table, set_property};
@@ -18,8 +18,12 @@ pub(crate) const FULL_MANIFEST_BYTES: usize = 4 << 20;
 /// The sums of some files.
 #[derive(Clone, Copy, Default)]
 pub(crate) struct Totals {
+    /// The data files.
     pub(crate) files: usize,
     rows: i64,
+    delete_files: i64,
+    deletes: i64,
+    /// The size of both kinds of files.
     bytes: i64,
 }
 
@@ -28,8 +32,9 @@ pub(crate) struct Draft {
     snapshot: Snapshot,
     /// The new manifests come first.
     manifests: Vec<Manifest>,
-    /// One for the files that remain, and one for the removed ones, which the next snapshot can then leave out.
-    writers: [Option<ManifestWriter>; 2],
+    /// One for the files that remain, and one for the removed ones, which the next snapshot can then leave out. Two more
+    /// do the same for delete files.
+    writers: [Option<ManifestWriter>; 4],
     added: Totals,
     pub(crate) removed: Totals,
     /// Further changes of the table, for the same commit.
@@ -38,8 +43,13 @@ pub(crate) struct Draft {
 
 impl Totals {
     fn add(&mut self, file: &DataFile) {
-        self.files += 1;
-        self.rows = self.rows.saturating_add(file.record_count);
+        if file.content == Content::Data {
+            self.files += 1;
+            self.rows = self.rows.saturating_add(file.record_count);
+        } else {
+            self.delete_files += 1;
+            self.deletes = self.deletes.saturating_add(file.record_count);
+        }
         self.bytes = self.bytes.saturating_add(file.size);
     }
 }
@@ -64,7 +74,7 @@ impl Draft {
         Self {
             snapshot,
             manifests,
-            writers: [None, None],
+            writers: [const { None }; 4],
             added: Totals::default(),
             removed: Totals::default(),
             updates: Vec::new(),
@@ -80,7 +90,7 @@ impl Draft {
     }
 
     /// Moves the files of a manifest into the new manifests, and removes some of them from the table. The manifest must list
-    /// data files with our partitioning.
+    /// data files or position deletes with our partitioning.
     pub(crate) async fn rewrite(
         &mut self,
         table: &Table,
@@ -104,8 +114,10 @@ impl Draft {
     }
 
     async fn push(&mut self, table: &Table, entry: &Entry) -> Result<(), Error> {
-        let index = usize::from(entry.is_live());
-        let writer = self.writers[index].get_or_insert_with(|| ManifestWriter::new(table.metadata(), &self.snapshot));
+        let has_deletes = entry.file.content != Content::Data;
+        let index = 2 * usize::from(has_deletes) + usize::from(entry.is_live());
+        let writer = self.writers[index]
+            .get_or_insert_with(|| ManifestWriter::with_content(table.metadata(), &self.snapshot, has_deletes));
         writer.push(entry);
         if writer.entries() >= FULL_MANIFEST_ENTRIES || writer.size() >= FULL_MANIFEST_BYTES {
             self.flush(table, index).await?;
@@ -139,13 +151,19 @@ impl Draft {
             ("deleted-data-files", removed.files as i64),
             ("deleted-records", removed.rows),
             ("removed-files-size", removed.bytes),
+            ("added-delete-files", added.delete_files),
+            ("added-position-delete-files", added.delete_files),
+            ("added-position-deletes", added.deletes),
+            ("removed-delete-files", removed.delete_files),
+            ("removed-position-delete-files", removed.delete_files),
+            ("removed-position-deletes", removed.deletes),
         ];
         let totals = [
             Some(("total-records", stored_rows(&self.manifests))),
             Some(("total-data-files", files(false))),
             Some(("total-delete-files", files(true))),
             carried("total-files-size", added.bytes - removed.bytes),
-            carried("total-position-deletes", 0),
+            carried("total-position-deletes", added.deletes - removed.deletes),
             carried("total-equality-deletes", 0),
         ];
         let all = changes.into_iter().filter(|(_, number)| *number > 0).chain(totals.into_iter().flatten());

@@ -8,6 +8,7 @@
 //! | Iceberg's formats, in version 2 | `metadata`, `change`, `manifest`, `avro` |
 //! | ports and their adapters | `environment`, `storage`, `catalog`, `store_catalog`, `rest_catalog` |
 //! | the commit protocol | `position`, `file_name`, `table`, `draft`, `append` |
+//! | tables with one row for each key | `mode`, `keys`, `key_changes`, `index` |
 //! | merging, expiry and deletion | `maintenance` |
 //!
 //! The crate starts no tasks, and gets the time and random numbers from its [`Environment`]. Any future may be dropped or paused
@@ -21,9 +22,13 @@ mod draft;
 mod environment;
 mod error;
 mod file_name;
+mod index;
+mod key_changes;
+mod keys;
 mod maintenance;
 mod manifest;
 mod metadata;
+mod mode;
 mod planted;
 mod position;
 mod rest_catalog;
@@ -36,13 +41,17 @@ pub use catalog::Catalog;
 pub use change::{NewTable, Requirement, Update};
 pub use environment::{BoxFuture, Environment};
 pub use error::{Error, ErrorKind};
+pub use key_changes::KeyChanges;
+pub use keys::{KeyHash, KeyHasher, Version};
 pub use maintenance::{Maintained, Maintenance};
 pub use manifest::{
-    DataFile, Entry, Manifest, ManifestWriter, Status, encode_manifest_list, parse_manifest, parse_manifest_list,
+    Content, DataFile, Entry, Manifest, ManifestWriter, Status, encode_manifest_list, parse_manifest,
+    parse_manifest_list,
 };
 pub use metadata::{MAIN_BRANCH, PartitionField, PartitionSpec, Reference, Snapshot, TableMetadata};
+pub use mode::Mode;
 pub use planted::PlantedBug;
-pub use position::{EpochRange, Fingerprint, PartitionPosition, Position};
+pub use position::{EpochRange, Fingerprint, PartitionPosition, Position, ScanState};
 pub use rest_catalog::{RestCatalog, RestConfig, TokenSource};
 pub use storage::{Storage, topic_directory};
 pub use store_catalog::StoreCatalog;

@@ -2,6 +2,7 @@
 //! Keeps a table small and quick to read. See "Maintenance" in `docs/protocol/tables.md`.
 //!
 //! Each step is bounded, and gives up if another writer commits first. A later call then starts it again.
+mod compaction;
 mod deletion;
 mod expiry;
 mod rewrite;
@@ -28,7 +29,7 @@ pub enum Maintenance {
 /// What one call of [`Table::maintain`] has done.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Maintained {
-    /// The data files that were replaced by larger ones.
+    /// The data and delete files that were replaced by fewer or smaller ones.
     pub merged_files: usize,
     /// The manifests that were replaced by larger ones.
     pub merged_manifests: usize,
@@ -57,6 +58,7 @@ impl Table {
 
     async fn run_steps(&mut self, maintenance: Maintenance, done: &mut Maintained) -> Result<(), Error> {
         self.renew_checkpoint().await?;
+        self.update_index().await?;
         let Maintenance::Own { retention } = maintenance else { return Ok(()) };
         let retention_ms = retention.map(|retention| i64::try_from(retention.as_millis()).unwrap_or(i64::MAX));
         let cutoff_ms = retention_ms.map(|retention_ms| self.config.environment.now_ms().saturating_sub(retention_ms));
@@ -72,8 +74,12 @@ impl Table {
         if !self.schedule.is_dirty {
             return Ok(());
         }
-        done.merged_manifests = rewrite::merge_manifests(self).await?;
-        done.merged_files = rewrite::merge_files(self).await?;
+        if self.config.mode.is_latest() {
+            done.merged_files = compaction::compact(self).await?;
+        } else {
+            done.merged_manifests = rewrite::merge_manifests(self).await?;
+            done.merged_files = rewrite::merge_files(self).await?;
+        }
         self.schedule.is_dirty = *done != Maintained::default();
         if may_delete {
             done.deleted_files += deletion::delete_orphans(self).await?;
@@ -85,7 +91,8 @@ impl Table {
     async fn renew_checkpoint(&mut self) -> Result<(), Error> {
         let (checkpoint, rows, position) = (&self.view.checkpoint, stored_rows(&self.view.manifests), self.position());
         let current = self.metadata().current_snapshot();
-        let Some(current) = current.filter(|current| !checkpoint.covers(current, rows, position)) else {
+        let Some(current) = current.filter(|current| !checkpoint.covers(self.metadata(), current, rows, position))
+        else {
             return Ok(());
         };
         let update = set_property(CHECKPOINT_PROPERTY, encode(&checkpoint.moved_to(current, rows, position)));

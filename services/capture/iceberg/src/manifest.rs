@@ -33,6 +33,18 @@ pub enum Status {
     Deleted = 2,
 }
 
+/// What the rows of a file are.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub enum Content {
+    /// Rows of the table.
+    #[default]
+    Data = 0,
+    /// Each names a data file, and the position of a deleted row in it.
+    PositionDeletes = 1,
+    /// Each deletes the older rows with certain values. The capture never writes such a file.
+    EqualityDeletes = 2,
+}
+
 /// A line of a manifest.
 #[derive(Clone, PartialEq, Debug)]
 pub struct Entry {
@@ -51,6 +63,8 @@ pub struct Entry {
 /// A data file, or a delete file in a manifest of deletes.
 #[derive(Clone, PartialEq, Debug, Default)]
 pub struct DataFile {
+    /// What its rows are.
+    pub content: Content,
     /// Its URL.
     pub path: String,
     /// The first value of its partition. In our partitioning, this is the number of days since 1970.
@@ -102,11 +116,11 @@ struct PartitionSummary {
 }
 
 impl DataFile {
-    /// Describes a file whose rows all belong to `day`.
-    pub fn parquet(path: String, day: i32, file: &ParquetFile) -> Self {
+    /// Describes a file whose rows all belong to `day`, which is `None` in a table without partitions.
+    pub fn parquet(path: String, day: impl Into<Option<i32>>, file: &ParquetFile) -> Self {
         let (record_count, size) = (file.statistics.record_count, file.bytes.len() as i64);
         let mut result =
-            Self { path, day: Some(day), record_count, size, format: "PARQUET".to_owned(), ..Self::default() };
+            Self { path, day: day.into(), record_count, size, format: "PARQUET".to_owned(), ..Self::default() };
         let ([_, values, nulls, _], [lower, upper]) = (&mut result.counts, &mut result.bounds);
         for column in &file.statistics.columns {
             let id = i64::from(column.field_id);
@@ -118,13 +132,24 @@ impl DataFile {
         result
     }
 
+    pub(crate) fn is_parquet(&self) -> bool {
+        self.format.eq_ignore_ascii_case("parquet")
+    }
+
     fn decode(file: &Value) -> Result<Self, Invalid> {
         fn map<T>(file: &Value, (_, id, key): (&str, i64, i64), value: fn(&Value) -> Option<T>) -> Vec<(i64, T)> {
             let items = file.field(id).items().iter();
             items.filter_map(|item| item.field(key).long().zip(value(item.field(key + 1)))).collect()
         }
         let Value::Record(partition) = file.field(102) else { return Err("a file has no partition".to_owned()) };
+        let content = match file.field(134).long() {
+            None | Some(0) => Content::Data,
+            Some(1) => Content::PositionDeletes,
+            Some(2) => Content::EqualityDeletes,
+            Some(_) => return Err("a file has an unknown content".to_owned()),
+        };
         Ok(Self {
+            content,
             path: file.required_text(100)?,
             day: partition.first().and_then(|(_, value)| value.long()?.try_into().ok()),
             record_count: count(file, 103)?,
@@ -138,12 +163,13 @@ impl DataFile {
         })
     }
 
-    fn encode(&self, out: &mut Encoder) {
-        // The content is data.
-        out.long(0);
+    fn encode(&self, out: &mut Encoder, is_partitioned: bool) {
+        out.long(self.content as i64);
         out.bytes(&self.path);
         out.bytes(&self.format);
-        out.optional(self.day, Encoder::long);
+        if is_partitioned {
+            out.optional(self.day, Encoder::long);
+        }
         out.long(self.record_count);
         out.long(self.size);
         for counts in &self.counts {
@@ -315,18 +341,19 @@ fn record(name: &str, fields: &[Json]) -> Json {
     json!({"type": "record", "name": name, "fields": fields})
 }
 
-fn entry_schema(partition_field_id: i32) -> Json {
+fn entry_schema(partition_field_id: Option<i32>) -> Json {
     let map = |(name, id, key): (&str, i64, i64), value: &str| {
         let pair =
             record(&format!("k{key}_v{}", key + 1), &[required("key", key, "int"), required("value", key + 1, value)]);
         optional(name, id, json!({"type": "array", "logicalType": "map", "items": pair}))
     };
-    let day = optional(PARTITION_FIELD, partition_field_id.into(), json!({"type": "int", "logicalType": "date"}));
+    let day = partition_field_id
+        .map(|id| optional(PARTITION_FIELD, id.into(), json!({"type": "int", "logicalType": "date"})));
     let mut file = vec![
         required("content", 134, "int"),
         required("file_path", 100, "string"),
         required("file_format", 101, "string"),
-        required("partition", 102, record("r102", &[day])),
+        required("partition", 102, record("r102", day.as_slice())),
         required("record_count", 103, "long"),
         required("file_size_in_bytes", 104, "long"),
     ];
@@ -389,35 +416,44 @@ pub fn encode_manifest_list(snapshot: &Snapshot, manifests: &[Manifest]) -> Byte
     writer.finish()
 }
 
-/// Builds a manifest of data files for a table that is partitioned by day.
+/// Builds a manifest for a table that is partitioned by day, or not at all.
 pub struct ManifestWriter {
     writer: Writer,
     line: Manifest,
+    is_partitioned: bool,
     days: Option<(i32, i32)>,
     contains_null: bool,
 }
 
 impl ManifestWriter {
-    /// An empty manifest for a new snapshot of `table`.
+    /// An empty manifest of data files for a new snapshot of `table`.
     pub fn new(table: &TableMetadata, snapshot: &Snapshot) -> Self {
+        Self::with_content(table, snapshot, false)
+    }
+
+    /// An empty manifest of delete files if `has_deletes` is true, and of data files otherwise.
+    pub fn with_content(table: &TableMetadata, snapshot: &Snapshot, has_deletes: bool) -> Self {
         let spec = table.spec();
-        let [field] = spec.fields.as_slice() else { panic!("the caller has checked the partitioning") };
+        assert!(spec.fields.len() <= 1, "the caller has checked the partitioning");
+        let day = spec.fields.first().map(|field| field.field_id);
         let metadata = [
             ("schema", json!(table.schema()).to_string()),
             ("schema-id", table.current_schema_id.to_string()),
             ("partition-spec", json!(spec.fields).to_string()),
             ("partition-spec-id", spec.spec_id.to_string()),
             ("format-version", FORMAT_VERSION.to_string()),
-            ("content", "data".to_owned()),
+            ("content", if has_deletes { "deletes" } else { "data" }.to_owned()),
         ];
         let line = Manifest {
             spec_id: spec.spec_id.into(),
+            has_deletes,
             sequence_number: snapshot.sequence_number,
             min_sequence_number: snapshot.sequence_number,
             snapshot_id: snapshot.snapshot_id,
             ..Manifest::default()
         };
-        Self { writer: Writer::new(&entry_schema(field.field_id), &metadata), line, days: None, contains_null: false }
+        let writer = Writer::new(&entry_schema(day), &metadata);
+        Self { writer, line, is_partitioned: day.is_some(), days: None, contains_null: false }
     }
 
     /// Adds an entry.
@@ -427,7 +463,7 @@ impl ManifestWriter {
         for number in [Some(entry.snapshot_id), Some(entry.sequence_number), entry.file_sequence_number] {
             out.optional(number, Encoder::long);
         }
-        entry.file.encode(out);
+        entry.file.encode(out, self.is_partitioned);
         self.line.files[entry.status as usize] += 1;
         self.line.rows[entry.status as usize] += entry.file.record_count;
         if entry.is_live() {
@@ -458,6 +494,7 @@ impl ManifestWriter {
             lower_bound: self.days.map(|(first, _)| first.to_le_bytes().to_vec()),
             upper_bound: self.days.map(|(_, last)| last.to_le_bytes().to_vec()),
         };
-        (Manifest { path, size: content.len() as i64, partitions: vec![summary], ..self.line }, content)
+        let partitions = Vec::from_iter(self.is_partitioned.then_some(summary));
+        (Manifest { path, size: content.len() as i64, partitions, ..self.line }, content)
     }
 }

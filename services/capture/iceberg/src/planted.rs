@@ -14,6 +14,10 @@ pub enum PlantedBug {
     DeletionAfterTimeout,
     /// A schema is committed without a snapshot, so no requirement tells it from another one with the same ids.
     SchemaWithoutSnapshot,
+    /// The index of keys ignores the snapshots of other programs.
+    StaleIndex,
+    /// A merge of files copies their deleted rows too.
+    MergeKeepsDeletedRows,
 }
 
 /// The planted bug that is switched on, if any.

@@ -3,6 +3,7 @@
 //!
 //! See "The position" in `docs/protocol/tables.md`.
 use std::collections::BTreeMap;
+use std::ops::Range;
 
 use odradek_model::TopicId;
 use serde::de::DeserializeOwned;
@@ -10,7 +11,9 @@ use serde::{Deserialize, Serialize};
 
 use crate::error::Error;
 use crate::error::ErrorKind::Stopped;
+use crate::keys::Version;
 use crate::metadata::{Snapshot, TableMetadata};
+use crate::mode::{LATEST, stored_mode};
 use crate::planted::{Planted, PlantedBug};
 
 /// The key of the [`Position`] in the summary of each of our snapshots.
@@ -32,6 +35,43 @@ pub struct Position {
     pub topic_id: TopicId,
     /// A partition that is missing has not been read yet.
     pub partitions: BTreeMap<i32, PartitionPosition>,
+    /// Stays the default unless the table has one row for each key.
+    #[serde(default, skip_serializing_if = "ScanState::is_default")]
+    pub scan: ScanState,
+}
+
+/// What a table knows about tombstones that it may have missed. See "Missed tombstones" in `docs/protocol/tables.md`.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case", default)]
+pub struct ScanState {
+    /// Whether the rows have to be compared with the keys in the topic.
+    pub is_due: bool,
+    /// No row has a later timestamp.
+    pub newest_ms: i64,
+    /// For each partition: the first offset, the end, and the latest timestamp of the rows that may come from another log.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    exempt: BTreeMap<i32, (i64, i64, i64)>,
+}
+
+impl ScanState {
+    fn is_default(&self) -> bool {
+        *self == Self::default()
+    }
+
+    /// Notes that the log no longer has the records that were read at these offsets, so that no scan removes their rows.
+    pub fn exempt(&mut self, partition: i32, offsets: Range<i64>) {
+        if !offsets.is_empty() {
+            let (start, end, newest_ms) = self.exempt.entry(partition).or_insert((offsets.start, offsets.end, 0));
+            (*start, *end, *newest_ms) = (offsets.start.min(*start), offsets.end.max(*end), self.newest_ms);
+        }
+    }
+
+    /// Whether a row may come from another log than the partition's present one.
+    pub fn is_exempt(&self, row: Version) -> bool {
+        let exempt = self.exempt.get(&row.partition);
+        exempt
+            .is_some_and(|&(start, end, newest_ms)| (start..end).contains(&row.offset) && row.timestamp_ms <= newest_ms)
+    }
 }
 
 /// The records of one partition that have been read.
@@ -177,6 +217,11 @@ pub(crate) fn encode(value: &impl Serialize) -> String {
     serde_json::to_string(value).expect("all keys are strings or numbers")
 }
 
+/// Whether the number of rows shows a rollback. With one row for each key, most commits leave that number as it is.
+fn are_rows_evidence(table: &TableMetadata) -> bool {
+    stored_mode(table) != LATEST
+}
+
 impl Checkpoint {
     /// If the property was removed, any snapshot may contain our rows.
     pub(crate) fn of(table: &TableMetadata) -> Result<Self, Error> {
@@ -198,10 +243,17 @@ impl Checkpoint {
     }
 
     /// Whether [`Self::find_position`] would still succeed if all ancestors of the current snapshot expired.
-    pub(crate) fn covers(&self, current: &Snapshot, rows: i64, position: Option<&Position>) -> bool {
+    pub(crate) fn covers(
+        &self,
+        table: &TableMetadata,
+        current: &Snapshot,
+        rows: i64,
+        position: Option<&Position>,
+    ) -> bool {
         self.first_sequence_number.is_none()
             || (self.position.as_ref() == position
                 && self.rows == rows
+                && (are_rows_evidence(table) || self.snapshot_id == current.snapshot_id)
                 && self.sequence_number <= current.sequence_number)
     }
 
@@ -234,7 +286,9 @@ impl Checkpoint {
         let Some(oldest) = oldest.filter(|_| !planted.has(PlantedBug::OnlySummary)) else { return Ok(None) };
         // A missing parent proves nothing, because pyiceberg removes the ids of expired parents.
         let may_descend = self.sequence_number < oldest.sequence_number;
-        if oldest.parent_snapshot_id == Some(self.snapshot_id) || (may_descend && rows == self.rows) {
+        if oldest.parent_snapshot_id == Some(self.snapshot_id)
+            || (may_descend && rows == self.rows && are_rows_evidence(table))
+        {
             return Ok(self.position.clone());
         }
         if !table.properties.contains_key(CHECKPOINT_PROPERTY) {

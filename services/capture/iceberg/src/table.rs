@@ -4,7 +4,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use odradek_capture_columns::{Columns, KAFKA_COLUMN, MAPPING_PROPERTY, PARTITION_FIELD, ParquetFile, TableSchema};
+use odradek_capture_columns::{
+    Columns, KAFKA_COLUMN, MAPPING_PROPERTY, PARTITION_FIELD, ParquetFile, TableSchema, encode_deletes,
+};
 use serde_json::Map;
 use uuid::Uuid;
 
@@ -15,10 +17,13 @@ use crate::environment::Environment;
 use crate::error::Error;
 use crate::error::ErrorKind::{Conflict, Stopped};
 use crate::file_name::{data_directory, file_name};
-use crate::manifest::{DataFile, Manifest, stored_rows};
+use crate::index::{Deletes, Index};
+use crate::keys::{KeyHash, Version};
+use crate::manifest::{Content, DataFile, Manifest, stored_rows};
 use crate::metadata::{FORMAT_VERSION, MAIN_BRANCH, PartitionField, PartitionSpec, TableMetadata};
+use crate::mode::{MODE_PROPERTY, Mode, stored_mode};
 use crate::planted::{Planted, PlantedBug};
-use crate::position::{CHECKPOINT_PROPERTY, Checkpoint, Position, encode};
+use crate::position::{CHECKPOINT_PROPERTY, Checkpoint, POSITION_KEY, Position, encode};
 use crate::storage::{Storage, topic_directory};
 
 /// The table property with the name of the topic.
@@ -69,6 +74,8 @@ pub struct TableConfig {
     pub name: String,
     /// The name of the topic.
     pub topic: String,
+    /// Which records have a row.
+    pub mode: Mode,
     /// Normally the default.
     pub limits: Limits,
 }
@@ -106,6 +113,8 @@ pub struct Table {
     /// Changes whenever the field ids in rows that were buffered earlier may have got another meaning.
     pub(crate) generation: u64,
     pub(crate) schedule: Schedule,
+    /// Only in [`Mode::Latest`]. It may be behind the view.
+    pub(crate) index: Option<Index>,
     pub(crate) planted: Planted,
 }
 
@@ -121,6 +130,7 @@ fn new_table(config: &TableConfig) -> NewTable {
     let properties = [
         ("format-version", FORMAT_VERSION.to_string()),
         (TOPIC_PROPERTY, config.topic.clone()),
+        (MODE_PROPERTY, config.mode.name().to_owned()),
         (CHECKPOINT_PROPERTY, encode(&Checkpoint::default())),
         // Otherwise a catalog keeps the metadata file of every commit.
         ("write.metadata.delete-after-commit.enabled", "true".to_owned()),
@@ -129,7 +139,10 @@ fn new_table(config: &TableConfig) -> NewTable {
         name: config.name.clone(),
         location: config.storage.url_of(&topic_directory(&config.name)),
         schema,
-        partition_spec: PartitionSpec { spec_id: 0, fields: vec![day] },
+        partition_spec: PartitionSpec {
+            spec_id: 0,
+            fields: if config.mode.is_latest() { Vec::new() } else { vec![day] },
+        },
         properties: properties.into_iter().map(|(key, value)| (key.to_owned(), value)).collect(),
     }
 }
@@ -144,11 +157,24 @@ fn check_writable(config: &TableConfig, metadata: &TableMetadata) -> Result<(), 
             "the table {name} {reason}, so the topic {topic} cannot be written to it; choose another namespace or storage"
         )));
     }
-    let timestamp = metadata.schema().find(&TIMESTAMP).map(|field| field.id);
-    if !matches!(&metadata.spec().fields[..], [day] if day.transform == "day" && Some(day.source_id) == timestamp) {
+    let (stored, wanted) = (stored_mode(metadata), config.mode.name());
+    if stored != wanted {
         return Err(Stopped.because(format!(
-            "another program has changed the partitioning of the table {name}; the capture can only write \
-             day({KAFKA_COLUMN}.timestamp), so restore that"
+            "the table {name} has the mode {stored}, which cannot be changed; pass --mode={stored}, or choose another \
+             namespace or storage for a table with the mode {wanted}"
+        )));
+    }
+    let (timestamp, fields) = (metadata.schema().find(&TIMESTAMP).map(|field| field.id), &metadata.spec().fields[..]);
+    let (is_ours, partitioning) = if config.mode.is_latest() {
+        (fields.is_empty(), "a table without partitions".to_owned())
+    } else {
+        let is_daily = matches!(fields, [day] if day.transform == "day" && Some(day.source_id) == timestamp);
+        (is_daily, format!("day({KAFKA_COLUMN}.timestamp)"))
+    };
+    if !is_ours {
+        return Err(Stopped.because(format!(
+            "another program has changed the partitioning of the table {name}; the capture can only write {partitioning}, so \
+             restore that"
         )));
     }
     if metadata.properties.contains_key("encryption.key-id") {
@@ -199,7 +225,36 @@ impl Table {
             },
         };
         let view = View::new(&config, metadata, None, planted).await?;
-        Ok(Self { generation: config.environment.random(), config, view, schedule: Schedule::default(), planted })
+        let index = if let Mode::Latest { max_keys } = config.mode { Some(Index::new(max_keys)) } else { None };
+        let generation = config.environment.random();
+        let mut table = Self { generation, config, view, schedule: Schedule::default(), index, planted };
+        table.update_index().await?;
+        Ok(table)
+    }
+
+    /// Brings the index to the snapshot of the view.
+    pub(crate) async fn update_index(&mut self) -> Result<(), Error> {
+        let View { metadata, manifests, columns, .. } = &self.view;
+        let is_foreign = metadata.current_snapshot().is_some_and(|current| !current.summary.contains_key(POSITION_KEY));
+        match &mut self.index {
+            Some(index) if is_foreign && index.keys().is_some() && self.planted.has(PlantedBug::StaleIndex) => Ok(()),
+            Some(index) => index.update(&self.config.storage, metadata, manifests, columns).await,
+            None => Ok(()),
+        }
+    }
+
+    /// In [`Mode::Latest`], the number of keys when the table was last opened or maintained.
+    pub fn keys(&self) -> Option<usize> {
+        self.index.as_ref()?.keys()
+    }
+
+    /// In [`Mode::Latest`], the row of each key at the last load or commit, in the order of the hashes.
+    ///
+    /// # Errors
+    /// Fails if the table's files cannot be read.
+    pub async fn keyed_rows(&mut self) -> Result<Vec<(KeyHash, Version)>, Error> {
+        self.update_index().await?;
+        Ok(self.index.as_ref().map_or_default(|index| index.rows().collect()))
     }
 
     /// Switches a planted bug on.
@@ -323,8 +378,21 @@ impl Table {
         format!("{}/{directory}/{name}", self.view.directory)
     }
 
-    pub(crate) async fn upload(&self, day: i32, file: &ParquetFile) -> Result<DataFile, Error> {
-        let (key, storage) = (self.new_key(&data_directory(day), "parquet"), &self.config.storage);
+    /// Stores a delete file, unless there is nothing to delete.
+    pub(crate) async fn upload_deletes(&self, deletes: &Deletes<'_>) -> Result<Option<DataFile>, Error> {
+        if deletes.is_empty() {
+            return Ok(None);
+        }
+        let content = encode_deletes(deletes).map_err(|error| Stopped.because(error.to_string()))?;
+        let mut file = self.upload(None, &content).await?;
+        file.content = Content::PositionDeletes;
+        Ok(Some(file))
+    }
+
+    /// `day` is `None` in a table without partitions.
+    pub(crate) async fn upload(&self, day: Option<i32>, file: &ParquetFile) -> Result<DataFile, Error> {
+        let directory = day.map_or_else(|| "data".to_owned(), data_directory);
+        let (key, storage) = (self.new_key(&directory, "parquet"), &self.config.storage);
         storage.store.put(&key, vec![file.bytes.clone()]).await?;
         Ok(DataFile::parquet(storage.url_of(&key), day, file))
     }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use odradek_capture_columns::{Columns, Rows};
 use odradek_capture_iceberg::{
-    Append, BoxFuture, Catalog, Environment, Error, Maintenance, Outcome, Position, Storage, Table, TableConfig,
+    Append, BoxFuture, Catalog, Environment, Error, Maintenance, Mode, Outcome, Position, Storage, Table, TableConfig,
 };
 
 use super::port::{Sink, Summary};
@@ -30,8 +30,16 @@ impl IcebergSink {
         environment: Arc<dyn Environment>,
     ) -> Result<Self, Error> {
         let (topic, limits) = (options.topic.to_string(), options.limits.table);
-        let table =
-            Table::open(TableConfig { catalog, storage, environment, name: topic.clone(), topic, limits }).await?;
+        let table = Table::open(TableConfig {
+            catalog,
+            storage,
+            environment,
+            name: topic.clone(),
+            topic,
+            mode: Mode::Append,
+            limits,
+        })
+        .await?;
         Ok(Self { append: table.begin(), table, maintenance })
     }
 }

@@ -13,12 +13,12 @@ use crate::manifest::Manifest;
 use crate::table::Table;
 
 /// The most bytes that one step merges. It holds them in memory, together with the result.
-const MAX_MERGED_BYTES: i64 = 64 << 20;
+pub(super) const MAX_MERGED_BYTES: i64 = 64 << 20;
 /// Files are merged with others below the same size, so a row is written again about once for each of these. Larger files stay.
 /// A day keeps at most 15 files of each class, and up to 15 more wait for the next search.
-const SIZE_CLASSES: [i64; 3] = [256 << 10, 4 << 20, MAX_MERGED_BYTES / 2];
+pub(super) const SIZE_CLASSES: [i64; 3] = [256 << 10, 4 << 20, MAX_MERGED_BYTES / 2];
 /// Bounds the requests of one step, which delay the next append.
-const MAX_MERGED_FILES: usize = 256;
+pub(super) const MAX_MERGED_FILES: usize = 256;
 /// The search for small files reads the newest manifests up to this many entries, and needs about 250 bytes for each.
 const MAX_SEARCHED_ENTRIES: usize = 20_000;
 /// Bounds the requests of one step.
@@ -41,7 +41,7 @@ fn rewritable(table: &Table) -> impl Iterator<Item = &Manifest> {
     table.view.manifests.iter().filter(move |one| !one.has_deletes && one.spec_id == spec_id && one.live_files() > 0)
 }
 
-async fn commit(table: &mut Table, draft: Draft, operation: &str) -> Result<(), Error> {
+pub(super) async fn commit(table: &mut Table, draft: Draft, operation: &str) -> Result<(), Error> {
     let position = table.position().cloned();
     draft.commit(table, operation, position.as_ref(), BTreeMap::new()).await
 }
@@ -164,7 +164,7 @@ pub(super) async fn merge_files(table: &mut Table) -> Result<usize, Error> {
             contents.push(storage.store.get(storage.key_of(&file.path)?, file.size as usize).await?);
         }
         match merge_parquet(metadata.schema(), metadata.last_column_id, &contents) {
-            Ok(merged) => draft.add(table, table.upload(day, &merged).await?).await?,
+            Ok(merged) => draft.add(table, table.upload(Some(day), &merged).await?).await?,
             Err(error) => {
                 warn!(table = table.config.name, day, %error, "cannot merge data files; leaving them as they are");
                 continue;

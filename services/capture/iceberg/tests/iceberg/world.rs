@@ -9,8 +9,8 @@ use std::time::Duration;
 use odradek_capture_columns::{ParquetFile, Record, Rows, Source, read_origins};
 use odradek_capture_iceberg::{
     Append, BoxFuture, Catalog, DataFile, Environment, Error, ErrorKind, Fingerprint, Limits, Maintained, Maintenance,
-    NewTable, Outcome, PartitionPosition, Position, Requirement, Snapshot, Storage, StoreCatalog, Table, TableConfig,
-    TableMetadata, Update,
+    Mode, NewTable, Outcome, PartitionPosition, Position, Requirement, ScanState, Snapshot, Storage, StoreCatalog,
+    Table, TableConfig, TableMetadata, Update,
 };
 use odradek_model::TopicId;
 use odradek_objects::MemoryStore;
@@ -150,7 +150,15 @@ impl World {
 
     pub(crate) fn config(&self, limits: Limits) -> TableConfig {
         let (catalog, storage, environment) = (self.network.clone(), self.storage.clone(), self.clock.clone());
-        TableConfig { catalog, storage, environment, name: NAME.to_owned(), topic: NAME.to_owned(), limits }
+        TableConfig {
+            catalog,
+            storage,
+            environment,
+            name: NAME.to_owned(),
+            topic: NAME.to_owned(),
+            mode: Mode::Append,
+            limits,
+        }
     }
 
     pub(crate) async fn try_open(&self) -> Result<Table, Error> {
@@ -219,7 +227,11 @@ pub(crate) fn position(next_offset: i64) -> Position {
     let mut partition = PartitionPosition::at(0);
     partition.advance(Fingerprint { offset: 0, hash: 1 }, 3);
     partition.advance(Fingerprint { offset: next_offset - 1, hash: u32::MAX }, 3);
-    Position { topic_id: TopicId(uuid::Uuid::from_u128(7)), partitions: BTreeMap::from([(0, partition)]) }
+    Position {
+        topic_id: TopicId(uuid::Uuid::from_u128(7)),
+        partitions: BTreeMap::from([(0, partition)]),
+        scan: ScanState::default(),
+    }
 }
 
 pub(crate) fn next_offset(table: &Table) -> i64 {
