@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 //! The options of `odradek capture`.
 use std::net::SocketAddr;
+use std::num::NonZeroUsize;
 use std::path::PathBuf;
 use std::str::FromStr;
 use std::time::Duration;
@@ -21,6 +22,9 @@ Examples:
 
   Write files by date and hour; the values of logs are JSON without a schema:
     odradek capture orders logs:json --storage files --format parquet --interval 5m
+
+  Keep only the latest row of each key, as for a compacted topic or for change data:
+    odradek capture orders --storage state --mode latest
 
   Write to a bucket, and register the table in a catalog:
     odradek capture orders --storage s3://lake/shop --catalog https://catalog.example.com --namespace shop
@@ -47,6 +51,13 @@ pub(crate) struct Arguments {
     /// What to write.
     #[arg(long, value_enum, default_value_t = Format::Iceberg)]
     pub(super) format: Format,
+    /// Which records have a row: all, or the latest one of each key, unless that is a tombstone. A table keeps its mode.
+    #[arg(long, value_enum, default_value_t = Mode::Append)]
+    pub(super) mode: Mode,
+    /// With `--mode latest`, a table stops instead of getting more keys than this; by default 2000000. Each key takes up to
+    /// 140 bytes of memory.
+    #[arg(long, value_name = "N")]
+    pub(super) max_keys: Option<NonZeroUsize>,
     /// Time between two commits, at most 12h.
     #[arg(long, value_name = "DURATION", default_value = "1m", value_parser = parse_timeout)]
     pub(super) interval: Duration,
@@ -137,6 +148,12 @@ pub(super) enum Format {
     Iceberg,
     Parquet,
     JsonLines,
+}
+
+#[derive(Clone, Copy, Debug, ValueEnum)]
+pub(super) enum Mode {
+    Append,
+    Latest,
 }
 
 #[derive(Clone, Copy, Debug, ValueEnum)]

@@ -2,6 +2,7 @@
 //! Starts a capture: for `odradek capture`, and within `odradek dev`.
 use std::collections::BTreeSet;
 use std::io::ErrorKind;
+use std::num::NonZeroUsize;
 use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::Duration;
@@ -9,8 +10,8 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, anyhow};
 use odradek_assembly::open_store;
 use odradek_capture::{
-    BadRecordPolicy, Capture, FileFormat, Maintenance, Options, Output, Restart, RestartFrom, Resume, State, Status,
-    Storage, TableOptions, ValueFormat, topic_directory,
+    BadRecordPolicy, Capture, FileFormat, Maintenance, Mode, Options, Output, Restart, RestartFrom, Resume, State,
+    Status, Storage, TableOptions, ValueFormat, topic_directory,
 };
 use odradek_client::ClientConfig;
 use odradek_objects::{StoreConfig, StoreUrl};
@@ -44,11 +45,29 @@ fn table(topic: &CapturedTopic, interval: Duration) -> TableOptions {
     TableOptions { value, interval, ..TableOptions::new(topic.name.clone()) }
 }
 
+fn choose_mode(arguments: &Arguments) -> Result<Mode> {
+    let problem = match arguments.mode {
+        arguments::Mode::Append if arguments.max_keys.is_some() => "--max-keys needs --mode latest",
+        arguments::Mode::Append => return Ok(Mode::Append),
+        arguments::Mode::Latest if arguments.format != Format::Iceberg => "--mode latest needs --format iceberg",
+        arguments::Mode::Latest if arguments.retention.is_some() => {
+            "--mode latest cannot be used with --retention, because only a tombstone removes the row of a key"
+        }
+        arguments::Mode::Latest => {
+            return Ok(Mode::Latest {
+                max_keys: arguments.max_keys.map_or(TableOptions::DEFAULT_MAX_KEYS, NonZeroUsize::get),
+            });
+        }
+    };
+    Err(UsageError(problem.to_owned()).into())
+}
+
 fn tables(arguments: &Arguments) -> Result<Vec<TableOptions>> {
     check_topics(&arguments.topics)?;
     if arguments.interval > TableOptions::MAX_INTERVAL {
         return Err(UsageError("--interval must be at most 12h".to_owned()).into());
     }
+    let mode = choose_mode(arguments)?;
     let on_bad_record = match arguments.on_bad_record {
         OnBadRecord::Keep => BadRecordPolicy::Keep,
         OnBadRecord::Skip => BadRecordPolicy::Skip,
@@ -66,7 +85,7 @@ fn tables(arguments: &Arguments) -> Result<Vec<TableOptions>> {
     let options = |topic: &CapturedTopic| {
         let own = arguments.resume.iter().filter(|resume| resume.topic == topic.name);
         let resumes = own.map(|&ResumeAt { partition, from, to, .. }| Resume { partition, from, to }).collect();
-        TableOptions { on_bad_record, restarts: restarts.clone(), resumes, ..table(topic, arguments.interval) }
+        TableOptions { mode, on_bad_record, restarts: restarts.clone(), resumes, ..table(topic, arguments.interval) }
     };
     Ok(arguments.topics.iter().map(options).collect())
 }

@@ -195,6 +195,9 @@ fn wrong_settings_stop_the_capture_before_it_writes_anything() -> Result<()> {
         (&lake, &["orders", "orders:json"], 2, "named twice"),
         (&lake, &["orders", "--interval=13h"], 2, "at most 12h"),
         (&lake, &["orders", "--format=parquet", "--retention=7d"], 2, "need --format iceberg"),
+        (&lake, &["orders", "--mode=latest", "--format=parquet"], 2, "needs --format iceberg"),
+        (&lake, &["orders", "--mode=latest", "--retention=7d"], 2, "cannot be used with --retention"),
+        (&lake, &["orders", "--max-keys=5"], 2, "needs --mode latest"),
         (&lake, &["orders", "--listen=0.0.0.0:0"], 2, "--allow-anonymous"),
     ] {
         let output = dev.run_with(&[&["capture", "--storage", storage], arguments].concat(), b"");

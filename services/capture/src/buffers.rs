@@ -11,19 +11,20 @@ use crate::memory::Share;
 pub(crate) type Period = i64;
 
 pub(crate) struct Buffers {
-    period_ms: i64,
+    /// `None` puts all rows into one buffer.
+    period_ms: Option<i64>,
     /// Each with the bytes that have been charged for it.
     rows: BTreeMap<Period, (Rows, usize)>,
     share: Share,
 }
 
 impl Buffers {
-    pub(crate) fn new(period_ms: i64, share: Share) -> Self {
+    pub(crate) fn new(period_ms: Option<i64>, share: Share) -> Self {
         Self { period_ms, rows: BTreeMap::new(), share }
     }
 
     pub(crate) fn period_of(&self, timestamp_ms: i64) -> Period {
-        stored_timestamp_ms(timestamp_ms).div_euclid(self.period_ms)
+        self.period_ms.map_or(0, |period_ms| stored_timestamp_ms(timestamp_ms).div_euclid(period_ms))
     }
 
     /// Whether a row of this period would need more than `max_open` buffers.

@@ -9,7 +9,7 @@ use std::ops::Range;
 use std::time::Duration;
 
 use odradek_capture_iceberg::{BoxFuture, Error};
-use odradek_client::{Client, ClientConfig, Fetched, LeaderConnection, RecordMemory, Subject};
+use odradek_client::{Client, ClientConfig, LeaderConnection, RecordMemory, Subject};
 use odradek_model::{LeaderEpoch, Offset, TopicId, TopicName, TopicPartition};
 use odradek_wire::messages::{FetchPartition, FetchRequest, FetchResponse, FetchTopic, MetadataRequest, PartitionData};
 use odradek_wire::{ErrorCode, requests};
@@ -150,7 +150,7 @@ impl KafkaSource {
         }
         let end = if data.last_stable_offset >= 0 { data.last_stable_offset } else { data.high_watermark };
         self.ends.insert(name.partition, end);
-        PartitionRead::Records { batches: Fetched::new(name, offset, data), end }
+        PartitionRead::records(name, offset, data, end)
     }
 }
 

@@ -23,6 +23,7 @@ mod probe;
 mod registry_lookup;
 mod reporter;
 mod resume;
+mod scan;
 mod service;
 mod session;
 mod sink;
@@ -32,7 +33,7 @@ mod writer;
 
 pub use memory::Memory;
 pub use odradek_capture_iceberg::{
-    BoxFuture, Catalog, Environment, Error, ErrorKind, Maintenance, Position, RestConfig, Storage, TokenSource,
+    BoxFuture, Catalog, Environment, Error, ErrorKind, Maintenance, Mode, Position, RestConfig, Storage, TokenSource,
     topic_directory,
 };
 pub use options::{

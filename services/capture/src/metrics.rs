@@ -25,7 +25,7 @@ const COUNTERS: [Series<u64>; 6] = [
     ("odradek_capture_divergences", "How often a log has lost records that were read.", |table| table.divergences),
 ];
 
-const GAUGES: [Series<Option<i64>>; 9] = [
+const GAUGES: [Series<Option<i64>>; 10] = [
     ("odradek_capture_waiting", "1 if the table waits for something that is unavailable.", |table| {
         Some((table.state == State::Waiting).into())
     }),
@@ -34,6 +34,9 @@ const GAUGES: [Series<Option<i64>>; 9] = [
         Some(table.maintenance_error.is_some().into())
     }),
     ("odradek_capture_lag_records", "Offsets of the topic behind the table's position.", |table| table.lag),
+    ("odradek_capture_keys", "Keys with a row, in a table with the mode latest.", |table| {
+        table.keys.map(u64::cast_signed)
+    }),
     ("odradek_capture_last_commit_timestamp_seconds", "Unix time of the last commit.", |table| {
         table.last_commit_ms.map(|time_ms| time_ms / 1000)
     }),

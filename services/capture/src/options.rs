@@ -4,7 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use odradek_capture_iceberg::{Catalog, Maintenance, Storage};
+use odradek_capture_iceberg::{Catalog, Maintenance, Mode, Storage};
 use odradek_model::{Offset, TopicId, TopicName};
 
 /// How a topic becomes a table.
@@ -14,6 +14,8 @@ pub struct TableOptions {
     pub topic: TopicName,
     /// How values are decoded.
     pub value: ValueFormat,
+    /// Which records have a row. Plain files can only append.
+    pub mode: Mode,
     /// The time between two commits; at most [`Self::MAX_INTERVAL`].
     pub interval: Duration,
     /// What happens to a record that cannot be decoded.
@@ -29,12 +31,15 @@ pub struct TableOptions {
 impl TableOptions {
     /// A table accepts no files that are older than a day, and a commit needs time for its retries.
     pub const MAX_INTERVAL: Duration = Duration::from_hours(12);
+    /// The default bound of [`Mode::Latest`]. The index of this many keys takes 180 MB, and 280 MB during a scan.
+    pub const DEFAULT_MAX_KEYS: usize = 2_000_000;
 
     /// Decodes with the registry, keeps bad records, and commits each minute.
     pub fn new(topic: TopicName) -> Self {
         Self {
             topic,
             value: ValueFormat::Registry,
+            mode: Mode::Append,
             interval: Duration::from_mins(1),
             on_bad_record: BadRecordPolicy::Keep,
             restarts: Vec::new(),
@@ -104,6 +109,10 @@ pub struct Limits {
     pub open_buffers: usize,
     /// The number of uncommitted files, or of gaps and divergences, at which a table commits early.
     pub commit_entries: usize,
+    /// The number of changed keys at which a table with one row for each key commits early.
+    pub commit_keys: usize,
+    /// The least time between two scans for missed tombstones.
+    pub scan_pause: Duration,
     /// How many claims of plain files are kept; at least 1.
     pub kept_claims: u64,
     /// How many leader epochs of each partition the position stores; at least 1.
@@ -121,6 +130,10 @@ impl Default for Limits {
             open_buffers: 400,
             // Keeps a manifest, a claim and the summary of a snapshot small.
             commit_entries: 100,
+            // About 20 MB. A full buffer has fewer rows, unless they are tiny.
+            commit_keys: 250_000,
+            // A scan reads the whole topic.
+            scan_pause: Duration::from_hours(1),
             // The listing of a directory is not atomic. It could miss the newest claim only if this many commits happened
             // during one listing.
             kept_claims: 100,

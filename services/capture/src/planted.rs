@@ -12,6 +12,10 @@ pub enum PlantedBug {
     ClaimNotChecked,
     /// A writer continues behind the newest claim without publishing its files.
     ClaimNotCompleted,
+    /// A hole in the offsets causes no scan for missed tombstones.
+    HoleIgnored,
+    /// A scan also removes the rows whose records were deleted by retention.
+    ScanIgnoresLogStart,
     /// After a divergence, the writer continues where the leader's next epoch begins, even if it has read other epochs there.
     OnlyLastEpoch,
     /// The search for a divergence compares no records, so it takes an epoch with the same number for the same epoch.

@@ -8,9 +8,11 @@ use std::sync::Arc;
 
 use odradek_capture_iceberg::{BoxFuture, Environment, Error};
 use odradek_client::{Fetched, Isolation};
-use odradek_model::{LeaderEpoch, Offset, TopicId};
-use odradek_records::SchemaId;
+use odradek_model::{LeaderEpoch, Offset, TopicId, TopicPartition};
+use odradek_records::{Batches, SchemaId};
 use odradek_registry_formats::Schema;
+use odradek_wire::Records;
+use odradek_wire::messages::PartitionData;
 
 /// What a writer uses besides its [`Destination`](crate::Destination).
 pub struct Ports {
@@ -60,6 +62,8 @@ pub enum PartitionRead {
         batches: Option<Fetched>,
         /// The offset behind the last record that may be read, which is behind all records of `batches`.
         end: Offset,
+        /// Whether the batches skip offsets or lack records, which compaction has removed.
+        has_hole: bool,
     },
     /// The offset is outside of the log, or the leader does not know the epoch.
     OutOfRange,
@@ -72,6 +76,21 @@ pub enum PartitionRead {
     },
     /// The partition cannot be read at present.
     Failed(Error),
+}
+
+impl PartitionRead {
+    /// The records in a leader's response to a fetch at `offset`.
+    pub fn records(partition: TopicPartition, offset: Offset, data: PartitionData, end: Offset) -> Self {
+        let bytes = data.records.clone().and_then(Records::into_bytes).unwrap_or_default();
+        let mut next = offset;
+        // Markers and aborted batches are in the response too, so a transaction causes no hole.
+        let has_hole = Batches::new(&bytes).map_while(|batch| Some(batch.ok()?.header)).any(|header| {
+            let is_behind_hole = header.base_offset > next;
+            next = next.max(header.next_offset());
+            is_behind_hole || header.record_count <= header.last_offset_delta
+        });
+        Self::Records { batches: Fetched::new(partition, offset, data), end, has_hole }
+    }
 }
 
 /// Reads one topic.

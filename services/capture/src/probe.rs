@@ -87,7 +87,7 @@ impl Probe<'_> {
     /// Reads from `offset` on. The response lacks batches only if the log ends there.
     pub(crate) async fn read(&mut self, offset: Offset, isolation: Isolation) -> Result<PartitionRead, Error> {
         let is_enough =
-            |read: &PartitionRead| !matches!(read, PartitionRead::Records { batches: None, end } if *end > offset);
+            |read: &PartitionRead| !matches!(read, PartitionRead::Records { batches: None, end, .. } if *end > offset);
         self.fetch(Cursor { offset, last_epoch: None }, isolation, is_enough).await
     }
 

@@ -134,6 +134,7 @@ fn describe(table: &Table, common: &TableReport, has_ended: bool) -> Content {
         interval_ms: table.options.interval.as_millis() as i64,
         last_commit_ms: status.last_commit_ms,
         rows: status.rows,
+        keys: status.keys,
         bad_records: status.bad_records,
         gaps: status.gaps,
         last_gap: status.last_gap,

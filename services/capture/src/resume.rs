@@ -3,7 +3,7 @@
 
 use std::ops::Range;
 
-use odradek_capture_iceberg::{Error, PartitionPosition, Position, ScanState};
+use odradek_capture_iceberg::{Error, PartitionPosition, Position};
 use odradek_model::Offset;
 
 use crate::divergence::behind_last_record;
@@ -43,10 +43,16 @@ pub(crate) async fn find_start(
     };
     let all: Vec<i32> = (0..topic.partitions).collect();
     let partitions = bounds(&mut *ports.source, topic.id, &all).await?.into_iter().map(at).collect();
-    let mut position = Position { topic_id: topic.id, partitions, scan: ScanState::default() };
+    let mut scan = stored.as_ref().map_or_default(|stored| stored.scan.clone());
+    // The topic may have got more partitions since its first records were written.
+    scan.is_due |= options.mode.is_latest() && topic.partitions > 1;
+    let mut position = Position { topic_id: topic.id, partitions, scan };
     let Some(stored) = stored else { return Ok(Start { position, replacement: None }) };
     let replacement = Some(format!("{} is replaced by {}", stored.topic_id, topic.id));
     if restart.is_some() {
+        for (partition, old) in stored.partitions.iter().filter(|_| options.mode.is_latest()) {
+            position.scan.exempt(*partition, 0..old.next_offset);
+        }
         return Ok(Start { position, replacement });
     }
     for (&partition, old) in &stored.partitions {

@@ -7,6 +7,7 @@
 mod events;
 mod intake;
 mod relocation;
+mod scanning;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -30,6 +31,7 @@ use crate::status::Status;
 use events::Events;
 use intake::{Intake, Need};
 use relocation::Doubt;
+use scanning::Stage;
 
 /// The pause after a response without records. It adds to the time until a record is visible.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
@@ -62,6 +64,8 @@ pub(crate) struct Context {
     pub(crate) buffer_bytes: usize,
     /// A failure that a new session would meet again only after a while. The status shows it until the next commit.
     pub(crate) last_failure: Option<Error>,
+    /// When the last scan for missed tombstones has ended.
+    pub(crate) last_scan_ms: Option<i64>,
     pub(crate) backoff: Backoff,
     pub(crate) planted: Planted,
 }
@@ -111,6 +115,7 @@ pub(crate) struct Session<'a> {
     last_commit_ms: i64,
     last_describe_ms: i64,
     is_maintenance_due: bool,
+    scan: Stage,
 }
 
 impl<'a> Session<'a> {
@@ -141,10 +146,12 @@ impl<'a> Session<'a> {
             last_commit_ms: now_ms - head_start_ms as i64,
             last_describe_ms: now_ms,
             is_maintenance_due: false,
+            scan: Stage::Idle,
             sink,
             context,
         };
         session.add_partitions(topic.partitions);
+        session.show_keys();
         Ok(session)
     }
 
@@ -180,9 +187,11 @@ impl<'a> Session<'a> {
             self.last_commit_ms = self.context.ports.environment.now_ms();
             self.commit(stop).await?;
             self.is_maintenance_due = true;
+            stop.run_until_cancelled(self.prepare_scan(&mut round)).await;
         } else if self.events.entries() >= self.context.options.limits.commit_entries {
             self.commit(stop).await?;
         }
+        self.continue_scan(&mut round, stop).await?;
         self.show_lag();
         self.context.status.set_problem(round.problem.as_ref().or(self.context.last_failure.as_ref()));
         if self.is_maintenance_due {
@@ -211,6 +220,12 @@ impl<'a> Session<'a> {
         });
     }
 
+    fn show_keys(&self) {
+        if let Some(keys) = self.sink.keys() {
+            self.context.status.update(|status| status.keys = Some(keys as u64));
+        }
+    }
+
     /// Adds new partitions. Returns whether another topic has the name now.
     async fn follow_topic(&mut self, round: &mut Round) -> bool {
         if !self.has_elapsed(self.last_describe_ms, DESCRIBE_INTERVAL) {
@@ -229,6 +244,11 @@ impl<'a> Session<'a> {
 
     /// A new partition begins at offset 0, so records that are already deleted show as a gap. It causes no commit by itself.
     fn add_partitions(&mut self, count: i32) {
+        // Keys may move, and a tombstone may then be read before the older value in another partition.
+        if count as usize > self.position.partitions.len() {
+            self.require_scan();
+            self.committed.scan.is_due = self.position.scan.is_due;
+        }
         for partition in 0..count {
             self.position.partitions.entry(partition).or_insert_with(|| PartitionPosition::at(0));
             self.committed.partitions.entry(partition).or_insert_with(|| PartitionPosition::at(0));
@@ -255,12 +275,15 @@ impl<'a> Session<'a> {
         for (partition, read) in reads {
             let Some(before) = fetch.cursors.get(&partition) else { continue };
             match read {
-                PartitionRead::Records { batches, end } => {
+                PartitionRead::Records { batches, end, has_hole } => {
                     self.ends.insert(partition, end);
                     let connection = self.context.ports.source.connection(partition);
                     if self.checked.get(&partition) != Some(&connection) {
                         doubts.push((Doubt::NewConnection { is_idle: batches.is_none(), connection }, partition));
                     } else if let Some(batches) = batches {
+                        if has_hole && !self.context.planted.has(PlantedBug::HoleIgnored) {
+                            self.require_scan();
+                        }
                         self.absorb(batches, &mut wanted, round, stop).await?;
                     }
                 }
@@ -293,10 +316,13 @@ impl<'a> Session<'a> {
     ) -> Result<(), End> {
         while !stop.is_cancelled() {
             let position = self.position.partitions.get_mut(&batches.partition.partition);
+            let (columns, keys) = self.sink.columns_and_keys();
             let mut intake = Intake {
                 options: &self.context.options,
                 buffer_bytes: self.context.buffer_bytes,
-                columns: self.sink.columns(),
+                columns,
+                keys,
+                scan: &mut self.position.scan,
                 decoder: &mut self.decoder,
                 buffers: &mut self.buffers,
                 events: &mut self.events,
@@ -313,7 +339,7 @@ impl<'a> Session<'a> {
                     break;
                 }
                 Err(Need::Memory) => drop(self.write_largest_buffer().await?),
-                Err(Need::Buffer) => self.commit(stop).await?,
+                Err(Need::Commit) => self.commit(stop).await?,
                 Err(Need::Columns(wider)) => {
                     let outcome = self.sink.widen(*wider).await;
                     self.decoder.forget_plans();
@@ -390,6 +416,7 @@ impl<'a> Session<'a> {
         self.is_maintenance_due = false;
         let Some(outcome) = stop.run_until_cancelled(self.sink.maintain()).await else { return Ok(()) };
         self.decoder.forget_plans();
+        self.show_keys();
         let failure = outcome.err().map(|error| error.message);
         self.context.status.update(|status| {
             if let Some(error) = failure.as_ref().filter(|_| status.maintenance_error.is_none()) {

@@ -9,6 +9,7 @@ use std::sync::Arc;
 
 use odradek_capture_iceberg::{Environment, Error};
 
+use crate::errors::stopped;
 use crate::options::{Destination, TableOptions};
 use crate::planted::Planted;
 pub(crate) use port::{Sink, Summary};
@@ -23,6 +24,9 @@ pub(crate) async fn open(
     Ok(match destination.clone() {
         Destination::Iceberg { storage, catalog, maintenance } => {
             Box::new(iceberg::IcebergSink::open(storage, catalog, maintenance, options, environment).await?)
+        }
+        Destination::Files { .. } if options.mode.is_latest() => {
+            return Err(stopped("plain files cannot have one row for each key; write an Iceberg table"));
         }
         Destination::Files { storage, format } => {
             Box::new(plain_files::PlainFiles::open(storage, format, options, environment, planted).await?)

@@ -39,6 +39,8 @@ pub struct TableStatus {
     pub last_commit_ms: Option<i64>,
     /// The offsets between the table's position and the end of the topic, as of the last response of each leader.
     pub lag: Option<i64>,
+    /// The keys with a row, if the table has one row for each key.
+    pub keys: Option<u64>,
     /// Commits.
     pub commits: u64,
     /// Rows, including bad records that were kept.

@@ -30,6 +30,7 @@ impl Writer {
             ports,
             memory,
             last_failure: None,
+            last_scan_ms: None,
             backoff: Backoff::default(),
             planted: Planted::default(),
         })

@@ -4,7 +4,11 @@
 #[path = "../../../../services/capture/columns/tests/columns/samples.rs"]
 mod samples;
 
+use std::collections::BTreeMap;
+
 use anyhow::{Context as _, Result};
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
 use odradek_client_tests::transactional::TransactionalProducer;
 use odradek_harness::documented::{help_examples, read_steps};
 use odradek_harness::{RegistryApi, StoreProgram, StoreServer, TIMEOUT, TestFolder, checkout, eventually, jars, ports};
@@ -88,6 +92,53 @@ fn readers_get_each_committed_value_of_random_schemas_once() -> Result<()> {
             let origin = row.as_object_mut().and_then(|row| row.remove("_kafka")).context("no _kafka")?;
             assert!(origin["error"].is_null() && is_same(expected, &row), "{table}, {origin}:\n{expected}\n{row}");
         }
+    }
+    Ok(())
+}
+
+#[test]
+#[ignore = "needs pyiceberg and DuckDB: make test-all"]
+fn readers_get_the_latest_row_of_each_key_although_a_tombstone_is_missed() -> Result<()> {
+    let (dev, folder) =
+        (Dev::start(&[ONE_OFFSETS_PARTITION, "--set=log.cleaner.backoff.ms=100"]), TestFolder::create()?);
+    dev.ok(&["topic", "create", "users", "--partitions", "1"]);
+    let produce =
+        |lines: &str| dev.ok_with(&["produce", "users", "--key-separator=:", "--empty-as-null"], lines.as_bytes());
+    let start = || spawn(&dev, &folder.path().to_string_lossy(), &["users:json", "--mode=latest", "--interval=100ms"]);
+    let (mut capture, mut expected) = (start()?, BTreeMap::from([("missed".to_owned(), "0".to_owned())]));
+    produce("missed:0\n");
+    // That many commits cause a merge, and leave delete files behind it.
+    for round in 0..20 {
+        let (changed, deleted) = (format!("key-{}", round % 7), format!("key-{}", round % 3));
+        produce(&format!("{changed}:-1\nnew-{round}:1\n{changed}:{round}\n{deleted}:\n"));
+        expected.extend([(changed, round.to_string()), (format!("new-{round}"), "1".to_owned())]);
+        expected.remove(&deleted);
+        wait_for(&mut capture, |tables| tables[0]["rows"] == 1 + 3 * (round + 1))?;
+    }
+    assert_eq!(capture.process.terminate(TIMEOUT)?.0.code(), Some(0));
+
+    produce("missed:\n");
+    expected.remove("missed");
+    let settings = ["cleanup.policy=compact", "delete.retention.ms=0", "segment.ms=100", "min.cleanable.dirty.ratio=0"];
+    dev.ok(&[&["topic", "alter", "users", "--yes"][..], &settings.map(|setting| ["--set", setting]).concat()].concat());
+    expected.insert("filler".to_owned(), "0".to_owned());
+    eventually(TIMEOUT, || {
+        produce("filler:0\n");
+        let records = dev.ok(&["consume", "users", "--exit-at-end", "--output=json"]);
+        (!records.contains("missed")).then_some(()).context("compaction has not removed the tombstone")
+    })?;
+    let mut capture = start()?;
+    wait_for(&mut capture, |tables| tables[0]["commits"].as_u64() >= Some(2) && tables[0]["keys"] == expected.len())?;
+    assert_eq!(capture.process.terminate(TIMEOUT)?.0.code(), Some(0));
+
+    let table = folder.path().join("users").display().to_string();
+    let printed = open_terminal()?.run(&format!("duckdb --rows pyiceberg:{table} iceberg_scan:{table}"))?;
+    assert_eq!(printed.lines().count(), 2);
+    let expected = Vec::from_iter(expected.into_iter().map(|(key, value)| (json!(STANDARD.encode(key)), json!(value))));
+    for line in printed.lines() {
+        let rows: Vec<Value> = serde_json::from_str(line)?;
+        let found = Vec::from_iter(rows.iter().map(|row| (row["_kafka"]["key"].clone(), row["value"].clone())));
+        assert!(found.len() == expected.len() && expected.iter().all(|row| found.contains(row)), "{found:?}");
     }
     Ok(())
 }

@@ -53,7 +53,7 @@ pub(crate) struct Index {
 }
 
 fn too_many_keys(max_keys: usize) -> String {
-    format!("the table needs more than {max_keys} keys; raise --max-keys, and allow 125 bytes of memory for each key")
+    format!("the table needs more than {max_keys} keys; raise --max-keys, and allow 140 bytes of memory for each key")
 }
 
 impl Index {

@@ -3,13 +3,13 @@
 
 use std::ops::ControlFlow;
 
-use odradek_capture_columns::{BadRecord, Columns, Record};
-use odradek_capture_iceberg::PartitionPosition;
+use odradek_capture_columns::{BadRecord, Columns, Record, stored_timestamp_ms};
+use odradek_capture_iceberg::{KeyChanges, PartitionPosition, ScanState, Version};
 use odradek_client::{ConsumedRecord, Fetched};
 use odradek_records::SchemaId;
 
 use super::events::Events;
-use crate::buffers::Buffers;
+use crate::buffers::{Buffers, Period};
 use crate::decoder::{Decision, Decoder, MAX_LOOKUPS, Wanted};
 use crate::errors::with_quotation;
 use crate::options::{BadRecordPolicy, TableOptions};
@@ -23,8 +23,8 @@ pub(super) enum Need {
     Columns(Box<Columns>),
     /// The largest buffer must be written.
     Memory,
-    /// All buffers are in use for other days or hours.
-    Buffer,
+    /// The table must commit: all buffers are in use for other days or hours, or many keys have changed.
+    Commit,
     /// The table must stop, for this reason.
     Stop(String),
 }
@@ -39,6 +39,9 @@ pub(super) struct Intake<'a> {
     pub(super) options: &'a TableOptions,
     pub(super) buffer_bytes: usize,
     pub(super) columns: &'a Columns,
+    /// Only if the table has one row for each key.
+    pub(super) keys: Option<&'a mut KeyChanges>,
+    pub(super) scan: &'a mut ScanState,
     pub(super) decoder: &'a mut Decoder,
     pub(super) buffers: &'a mut Buffers,
     pub(super) events: &'a mut Events,
@@ -69,8 +72,9 @@ impl Intake<'_> {
         if self.buffers.is_full(self.buffer_bytes) {
             return Err(Need::Memory);
         }
-        if self.buffers.lacks_buffer(period, self.options.limits.open_buffers) {
-            return Err(Need::Buffer);
+        let has_many_keys = self.keys.as_ref().is_some_and(|keys| keys.entries() >= self.options.limits.commit_keys);
+        if has_many_keys || self.buffers.lacks_buffer(period, self.options.limits.open_buffers) {
+            return Err(Need::Commit);
         }
         let headers: Vec<_> = record.headers.iter().map(|header| (header.key, header.value)).collect();
         let row = Record {
@@ -86,31 +90,57 @@ impl Intake<'_> {
             },
             value: record.value,
         };
-        let outcome = match self.decoder.decide(partition, record, self.columns) {
+        let decision = if self.keys.is_some() && record.key.is_none() {
+            Decision::Bad(BadRecord("the record has no key".to_owned()))
+        } else {
+            self.decoder.decide(partition, record, self.columns)
+        };
+        let outcome = match decision {
             Decision::LookUp => return Err(Need::Schema),
             Decision::Widen(wider) => return Err(Need::Columns(wider)),
             Decision::Bad(reason) => Err(reason),
+            Decision::Tombstone if self.keys.is_some() => Ok(false),
             Decision::Tombstone => {
                 self.buffers.append(period, self.columns, |rows| rows.append_tombstone(&row));
-                Ok(())
+                Ok(true)
             }
             Decision::Decode(plan, payload) => {
-                self.buffers.append(period, self.columns, |rows| rows.append(&row, plan, &payload))
+                self.buffers.append(period, self.columns, |rows| rows.append(&row, plan, &payload)).map(|()| true)
             }
         };
-        let Err(BadRecord(reason)) = outcome else { return Ok(()) };
-        let place = format!("partition {partition}, offset {}", record.offset);
+        let has_row = outcome.or_else(|BadRecord(reason)| self.append_bad(period, &row, &reason))?;
+        self.change_key(&row, has_row);
+        Ok(())
+    }
+
+    /// A record without a row removes the row of its key. That includes a skipped bad record, because the earlier value is
+    /// outdated, and compaction removes it from the topic too.
+    fn change_key(&mut self, row: &Record<'_>, has_row: bool) {
+        let Some(keys) = &mut self.keys else { return };
+        let timestamp_ms = stored_timestamp_ms(row.timestamp_ms);
+        let version = Version { partition: row.partition, offset: row.offset, timestamp_ms };
+        if has_row {
+            keys.add_row(row.key, version);
+            self.scan.newest_ms = self.scan.newest_ms.max(timestamp_ms);
+        } else if let Some(key) = row.key {
+            keys.add_tombstone(key, version);
+        }
+    }
+
+    /// Returns whether the record has got a row.
+    fn append_bad(&mut self, period: Period, row: &Record<'_>, reason: &str) -> Result<bool, Need> {
+        let place = format!("partition {}, offset {}", row.partition, row.offset);
         match self.options.on_bad_record {
-            BadRecordPolicy::Keep => self.buffers.append(period, self.columns, |rows| rows.append_bad(&row, &reason)),
+            BadRecordPolicy::Keep => self.buffers.append(period, self.columns, |rows| rows.append_bad(row, reason)),
             BadRecordPolicy::Skip => {}
             BadRecordPolicy::Stop => {
                 let advice = "to continue behind it, pass --on-bad-record=keep or --on-bad-record=skip";
-                return Err(Need::Stop(with_quotation(&format!("bad record at {place}; {advice}"), &reason)));
+                return Err(Need::Stop(with_quotation(&format!("bad record at {place}; {advice}"), reason)));
             }
         }
         self.events.bad_records += 1;
         self.events.last_bad_record = Some(format!("{place}: {reason}"));
-        Ok(())
+        Ok(self.options.on_bad_record == BadRecordPolicy::Keep)
     }
 
     /// After [`Need::Schema`]: adds the ids that the remaining records need.

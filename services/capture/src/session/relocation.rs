@@ -8,6 +8,7 @@ use std::time::Duration;
 use odradek_capture_iceberg::{Error, PartitionPosition};
 use odradek_model::Offset;
 
+use super::scanning::Stage;
 use super::{Round, Session};
 use crate::divergence::{Located, is_same_log, locate};
 use crate::errors::stopped;
@@ -88,9 +89,10 @@ impl Session<'_> {
             self.checked.insert(partition, connection);
             return Ok(true);
         }
-        let located = match locate(probe, position, planted).await? {
-            Located::At(located) => located,
-            Located::Unknown => self.ask_user(partition)?,
+        // The user names the first record that the table lacks, so any earlier row may come from the lost log.
+        let (first_lost, located) = match locate(probe, position, planted).await? {
+            Located::At(located) => (located.next_offset, located),
+            Located::Unknown => (0, self.ask_user(partition)?),
         };
         let (from, to) = (position.next_offset, located.next_offset);
         if located.divergences != position.divergences {
@@ -99,7 +101,13 @@ impl Session<'_> {
                 "the log has lost records that the capture had read; keeping their rows, and continuing at the divergence"
             );
             self.events.divergences.push(format!("partition {partition}, from offset {from} back to {to}"));
+            if self.context.options.mode.is_latest() {
+                self.position.scan.exempt(partition, first_lost..from);
+                self.require_scan();
+            }
         }
+        // A scan may have read another log than the one from which the rows come.
+        self.scan = Stage::Idle;
         *self.partition(partition) = located;
         self.ends.remove(&partition);
         self.decoder.forget_schemas();

@@ -1,11 +1,12 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Writes rows to an Iceberg table, with one partition for each day.
+//! Writes rows to an Iceberg table, which has one partition for each day, or one row for each key.
 
 use std::sync::Arc;
 
 use odradek_capture_columns::{Columns, Rows};
 use odradek_capture_iceberg::{
-    Append, BoxFuture, Catalog, Environment, Error, Maintenance, Mode, Outcome, Position, Storage, Table, TableConfig,
+    Append, BoxFuture, Catalog, Environment, Error, KeyChanges, KeyHash, Maintenance, Mode, Outcome, Position, Storage,
+    Table, TableConfig, Version,
 };
 
 use super::port::{Sink, Summary};
@@ -18,6 +19,7 @@ const DAY_MS: i64 = 24 * 60 * 60 * 1000;
 pub(super) struct IcebergSink {
     table: Table,
     append: Append,
+    mode: Mode,
     maintenance: Maintenance,
 }
 
@@ -29,18 +31,11 @@ impl IcebergSink {
         options: &TableOptions,
         environment: Arc<dyn Environment>,
     ) -> Result<Self, Error> {
-        let (topic, limits) = (options.topic.to_string(), options.limits.table);
-        let table = Table::open(TableConfig {
-            catalog,
-            storage,
-            environment,
-            name: topic.clone(),
-            topic,
-            mode: Mode::Append,
-            limits,
-        })
-        .await?;
-        Ok(Self { append: table.begin(), table, maintenance })
+        let (topic, mode, limits) = (options.topic.to_string(), options.mode, options.limits.table);
+        let table =
+            Table::open(TableConfig { catalog, storage, environment, name: topic.clone(), topic, mode, limits })
+                .await?;
+        Ok(Self { append: table.begin(), table, mode, maintenance })
     }
 }
 
@@ -49,8 +44,8 @@ impl Sink for IcebergSink {
         self.table.location().to_owned()
     }
 
-    fn period_ms(&self) -> i64 {
-        DAY_MS
+    fn period_ms(&self) -> Option<i64> {
+        (!self.mode.is_latest()).then_some(DAY_MS)
     }
 
     fn position(&self) -> Option<&Position> {
@@ -63,6 +58,18 @@ impl Sink for IcebergSink {
 
     fn columns(&self) -> &Columns {
         self.table.columns()
+    }
+
+    fn columns_and_keys(&mut self) -> (&Columns, Option<&mut KeyChanges>) {
+        (self.table.columns(), self.append.key_changes())
+    }
+
+    fn keys(&self) -> Option<usize> {
+        self.table.keys()
+    }
+
+    fn keyed_rows(&mut self) -> BoxFuture<'_, Result<Vec<(KeyHash, Version)>, Error>> {
+        Box::pin(self.table.keyed_rows())
     }
 
     fn widen(&mut self, wider: Columns) -> BoxFuture<'_, Result<(), Error>> {

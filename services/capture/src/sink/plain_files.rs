@@ -191,8 +191,8 @@ impl Sink for PlainFiles {
         format!("{}/{}", self.storage.url, self.directory)
     }
 
-    fn period_ms(&self) -> i64 {
-        HOUR_MS
+    fn period_ms(&self) -> Option<i64> {
+        Some(HOUR_MS)
     }
 
     fn position(&self) -> Option<&Position> {

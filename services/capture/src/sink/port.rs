@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use odradek_capture_columns::{Columns, Rows};
-use odradek_capture_iceberg::{BoxFuture, Error, Outcome, Position};
+use odradek_capture_iceberg::{BoxFuture, Error, KeyChanges, KeyHash, Outcome, Position, Version};
 
 use crate::buffers::Period;
 
@@ -16,8 +16,8 @@ pub(crate) trait Sink: Send {
     /// The URL for readers.
     fn location(&self) -> String;
 
-    /// All rows of a file belong to one period of this length.
-    fn period_ms(&self) -> i64;
+    /// All rows of a file belong to one period of this length, if there is one.
+    fn period_ms(&self) -> Option<i64>;
 
     /// The position at which the uncommitted files begin. `None` for a table without a commit.
     fn position(&self) -> Option<&Position>;
@@ -27,6 +27,21 @@ pub(crate) trait Sink: Send {
 
     /// Each asynchronous method may change them.
     fn columns(&self) -> &Columns;
+
+    /// Also returns the uncommitted changes of keys, if the table has one row for each key.
+    fn columns_and_keys(&mut self) -> (&Columns, Option<&mut KeyChanges>) {
+        (self.columns(), None)
+    }
+
+    /// The number of keys after the last maintenance, if the table has one row for each key.
+    fn keys(&self) -> Option<usize> {
+        None
+    }
+
+    /// The committed row of each of these keys, in the order of the hashes.
+    fn keyed_rows(&mut self) -> BoxFuture<'_, Result<Vec<(KeyHash, Version)>, Error>> {
+        Box::pin(async { Ok(Vec::new()) })
+    }
 
     /// Gives the table further columns, before any file uses them. After a conflict the caller plans again.
     fn widen(&mut self, wider: Columns) -> BoxFuture<'_, Result<(), Error>>;

@@ -3,6 +3,7 @@
 //! histories. The tests of `odradek` run it with real brokers and real readers.
 #![allow(clippy::unwrap_used, reason = "tests may panic")]
 mod bad_records;
+mod latest;
 mod limits;
 mod plain_files;
 mod position;

@@ -11,6 +11,7 @@ mod events;
 mod history;
 mod journal;
 mod lake;
+mod latest;
 mod other_program;
 mod ports;
 mod profile;
@@ -24,9 +25,9 @@ use std::ops::Range;
 
 use journal::{Tally, Violation};
 use parking_lot::Mutex;
-use profile::{Bug, Profile};
+use profile::{Bug, Profile, SEED_CYCLE};
 
-const DEFAULT_SEEDS: Range<u64> = 0..16;
+const DEFAULT_SEEDS: Range<u64> = 0..24;
 /// A run of this many histories must also contain the rare events.
 const MANY_SEEDS: usize = 500;
 /// The search for a planted bug ends after this many histories.
@@ -61,6 +62,7 @@ const COMMON_EVENTS: &[&str] = &[
     "reported gap",
     "rollback",
     "rows deleted by another program",
+    "rows replaced",
     "schema changed",
     "shutdown",
     "table continues with another topic",
@@ -77,6 +79,8 @@ const RARE_EVENTS: &[&str] = &[
     "restore",
     "resume",
     "row dropped by retention",
+    "row removed after a missed tombstone",
+    "row replaced from another partition",
     "snapshot accepted",
     "topic replaced by a copy",
 ];
@@ -132,33 +136,38 @@ fn a_seed_determines_its_history() {
     assert_eq!(history::run(1, &profile, true), history::run(1, &profile, true));
 }
 
-/// Each search begins at a seed that has found its bug, and tries only seeds with the same kind of destination.
+/// Each search begins at a seed that has found its bug, and tries only seeds with the same kind of destination and the same mode.
 #[test]
 fn each_planted_bug_is_found() {
     use odradek_capture::PlantedBug::{
         AbortedRecordsRead, ClaimNotChecked, ClaimNotCompleted, EpochsAlwaysTrusted, FailedLookupIsBadRecord,
-        NewConnectionNotChecked, OnlyLastEpoch,
+        HoleIgnored, NewConnectionNotChecked, OnlyLastEpoch, ScanIgnoresLogStart,
     };
     use odradek_capture_iceberg::PlantedBug::{
-        DeletionAfterTimeout, OnlyProperty, OnlySummary, PositionNotCompared, SchemaWithoutSnapshot,
+        DeletionAfterTimeout, MergeKeepsDeletedRows, OnlyProperty, OnlySummary, PositionNotCompared,
+        SchemaWithoutSnapshot, StaleIndex,
     };
     let bugs = [
-        (Bug::Table(PositionNotCompared), Violation::Repeated, 1),
+        (Bug::Table(PositionNotCompared), Violation::Repeated, 25),
         (Bug::Table(OnlySummary), Violation::Repeated, 1),
         (Bug::Table(OnlyProperty), Violation::Lost, 1),
         (Bug::Table(DeletionAfterTimeout), Violation::MissingFile, 1),
-        (Bug::Table(SchemaWithoutSnapshot), Violation::WrongRow, 7),
+        (Bug::Table(SchemaWithoutSnapshot), Violation::WrongRow, 103),
         (Bug::Writer(AbortedRecordsRead), Violation::Uncommitted, 6),
         (Bug::Writer(FailedLookupIsBadRecord), Violation::WronglyBad, 6),
         (Bug::Writer(ClaimNotChecked), Violation::Repeated, 270),
         (Bug::Writer(ClaimNotCompleted), Violation::Lost, 6),
-        (Bug::Writer(OnlyLastEpoch), Violation::Lost, 6),
-        (Bug::Writer(EpochsAlwaysTrusted), Violation::Lost, 6),
-        (Bug::Writer(NewConnectionNotChecked), Violation::Lost, 6),
+        (Bug::Writer(OnlyLastEpoch), Violation::Lost, 222),
+        (Bug::Writer(EpochsAlwaysTrusted), Violation::Lost, 6366),
+        (Bug::Writer(NewConnectionNotChecked), Violation::Lost, 5046),
+        (Bug::Table(StaleIndex), Violation::Repeated, 67),
+        (Bug::Table(MergeKeepsDeletedRows), Violation::Repeated, 64),
+        (Bug::Writer(HoleIgnored), Violation::Stale, 161),
+        (Bug::Writer(ScanIgnoresLogStart), Violation::Lost, 45),
     ];
     for (bug, expected, first_seed) in bugs {
         let violation = |seed, bug| history::run(seed, &Profile { bug, ..Profile::of(seed) }, false).violation;
-        let mut seeds = (first_seed..).step_by(8).take(SEEDS_FOR_A_BUG);
+        let mut seeds = (first_seed..).step_by(SEED_CYCLE as usize).take(SEEDS_FOR_A_BUG);
         let found = seeds.find(|seed| violation(*seed, Some(bug)).is_some_and(|(violation, _)| violation == expected));
         let seed = found.unwrap_or_else(|| panic!("no history finds {bug:?}"));
         println!("seed {seed} finds {bug:?}");

@@ -6,7 +6,6 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use odradek_capture::{BoxFuture, Error, ErrorKind, Fetch, Lookup, PartitionRead, SchemaLookup, Source, Topic};
-use odradek_client::Fetched;
 use odradek_model::{TopicId, TopicName, TopicPartition};
 use odradek_records::{BatchBuilder, BatchOptions, SchemaId};
 use odradek_registry_formats::{Budget, Format, Schema};
@@ -21,6 +20,8 @@ const RESPONSE_BATCHES: usize = 200;
 pub(crate) struct Entry {
     pub(crate) epoch: i32,
     pub(crate) timestamp: i64,
+    /// A record with a key and without a value is a tombstone.
+    pub(crate) key: Option<String>,
     /// `None` for the marker of a transaction.
     pub(crate) value: Option<Vec<u8>>,
 }
@@ -53,15 +54,15 @@ impl Log {
         let Some(wanted) = self.entries.get(offset as usize..) else { return PartitionRead::OutOfRange };
         let mut bytes = Vec::new();
         for (base_offset, entry) in (offset..).zip(wanted).take(RESPONSE_BATCHES) {
-            let (partition_leader_epoch, control) = (entry.epoch, entry.value.is_none());
+            let (partition_leader_epoch, control) = (entry.epoch, entry.key.is_none() && entry.value.is_none());
             let options = BatchOptions { base_offset, partition_leader_epoch, control, ..BatchOptions::default() };
             let mut batch = BatchBuilder::new(options);
-            batch.append(entry.timestamp, None, entry.value.as_deref(), &[]);
+            batch.append(entry.timestamp, entry.key.as_ref().map(String::as_bytes), entry.value.as_deref(), &[]);
             bytes.extend(batch.build());
         }
         let data = PartitionData { records: Some(Bytes::from(bytes).into()), ..PartitionData::default() };
         let name = TopicPartition { topic: TopicName::new("any").unwrap(), partition };
-        PartitionRead::Records { batches: Fetched::new(name, offset, data), end: self.end() }
+        PartitionRead::records(name, offset, data, self.end())
     }
 }
 
@@ -88,7 +89,12 @@ impl TestTopic {
     }
 
     pub(crate) fn append(&self, partition: usize, timestamp: i64, value: Option<Vec<u8>>) {
-        self.change(partition, |log| log.entries.push(Entry { epoch: log.epoch, timestamp, value }));
+        self.change(partition, |log| log.entries.push(Entry { epoch: log.epoch, timestamp, key: None, value }));
+    }
+
+    pub(crate) fn append_keyed(&self, partition: usize, timestamp: i64, key: &str, value: Option<Vec<u8>>) {
+        let key = Some(key.to_owned());
+        self.change(partition, |log| log.entries.push(Entry { epoch: log.epoch, timestamp, key, value }));
     }
 }
 

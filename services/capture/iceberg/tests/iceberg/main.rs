@@ -4,6 +4,7 @@
 
 mod commits;
 mod formats;
+mod keys;
 mod maintenance;
 mod other_program;
 mod positions;

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use odradek_capture_columns::merge_parquet;
 use odradek_capture_iceberg::{
-    Catalog as _, DataFile, Entry, Environment as _, MAIN_BRANCH, ManifestWriter, Reference, Snapshot, Status, Update,
-    encode_manifest_list,
+    Catalog as _, Content, DataFile, Entry, Environment as _, MAIN_BRANCH, ManifestWriter, Reference, Snapshot, Status,
+    Update, encode_manifest_list,
 };
 
 use crate::world::{NAME, TODAY, World};
@@ -89,6 +89,13 @@ impl OtherProgram<'_> {
     pub(crate) async fn delete_rows(&self) {
         let mut file = self.0.data_files().await.into_iter().find(|file| file.day == Some(TODAY)).unwrap();
         file.path = self.0.storage.url_of(&self.new_key("parquet"));
+        self.commit(MAIN_BRANCH, vec![file], true).await;
+    }
+
+    /// Adds a file of equality deletes, whose content the capture never reads.
+    pub(crate) async fn delete_by_value(&self) {
+        let mut file = self.0.data_files().await.remove(0);
+        (file.path, file.content) = (self.0.storage.url_of(&self.new_key("parquet")), Content::EqualityDeletes);
         self.commit(MAIN_BRANCH, vec![file], true).await;
     }
 

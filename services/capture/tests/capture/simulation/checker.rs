@@ -18,7 +18,7 @@ use super::values::{Value, field_of};
 const YEARS: (i64, i64) = (-62_135_596_800_000, 253_402_300_799_999);
 
 /// The offsets of a partition in one generation of the topic.
-type Span = (u64, i32, Range<i64>);
+pub(super) type Span = (u64, i32, Range<i64>);
 
 /// What the commits that lead to one version of the table have stored.
 #[derive(Clone, Debug, Default)]
@@ -26,18 +26,20 @@ pub(super) struct Content {
     /// The ids of the records with a row.
     pub(super) ids: BTreeSet<usize>,
     /// The offsets before the position.
-    read: Vec<Span>,
+    pub(super) read: Vec<Span>,
+    /// Whether the position asks for a scan for missed tombstones.
+    pub(super) is_scan_due: bool,
     /// The reported gaps, and the offsets that were deleted before the table began.
     gaps: Vec<Span>,
     /// The generations and partitions with a reported divergence.
-    divergences: BTreeSet<(u64, i32)>,
+    pub(super) divergences: BTreeSet<(u64, i32)>,
     /// The offsets whose loss the user has accepted.
-    accepted: Vec<Span>,
+    pub(super) accepted: Vec<Span>,
     /// The rows that another program has deleted.
     pub(super) deleted: BTreeSet<usize>,
 }
 
-fn contains(spans: &[Span], record: &Record) -> bool {
+pub(super) fn contains(spans: &[Span], record: &Record) -> bool {
     spans.iter().any(|(generation, partition, offsets)| {
         (*generation, *partition) == (record.generation, record.partition) && offsets.contains(&record.offset)
     })
@@ -60,6 +62,7 @@ fn numbers(report: Option<&String>) -> impl Iterator<Item = Vec<i64>> {
 impl Content {
     pub(super) fn accept(&mut self, position: &Json) {
         self.accepted.extend(offsets_before(position));
+        self.is_scan_due = position["scan"]["is-due"] == true;
     }
 }
 
@@ -101,6 +104,7 @@ impl Checker<'_> {
             self.journal.count("table continues with another topic", change);
         }
         content.read = read;
+        content.is_scan_due = position["scan"]["is-due"] == true;
     }
 
     /// Checks the rows of a file for this period. Readers of a table find the columns by their ids in `schema`.
@@ -120,6 +124,7 @@ impl Checker<'_> {
             let stored_ms = record.timestamp_ms.clamp(YEARS.0, YEARS.1);
             let is_right = has_values
                 && (row.partition, row.offset, row.timestamp_ms) == (record.partition.into(), record.offset, stored_ms)
+                && row.key == record.key
                 && period_ms.contains(&stored_ms)
                 && row.error.is_some() == (is_bad || stored_ms != record.timestamp_ms)
                 && if is_bad { row.raw == record.value.encode(row.id) } else { !record.value.is_bad() }
@@ -158,7 +163,7 @@ impl Checker<'_> {
             let record = &self.topic.records[*id];
             if self.is_too_old(record) {
                 self.journal.count("row dropped by retention", id);
-            } else {
+            } else if !self.is_superseded(content, *id) {
                 self.journal.fail(Violation::Lost, format!("the row of {record:?} was removed"));
             }
         }
@@ -166,7 +171,9 @@ impl Checker<'_> {
 
     fn missing<'a>(&'a self, content: &'a Content) -> impl Iterator<Item = &'a Record> {
         let without_row = self.topic.records.iter().enumerate().filter(|(id, _)| !content.ids.contains(id));
-        let due = without_row.filter(|(id, record)| record.is_committed && !content.deleted.contains(id));
+        let due = without_row.filter(|(id, record)| {
+            record.is_committed && !content.deleted.contains(id) && !self.is_superseded(content, *id)
+        });
         due.map(|(_, record)| record).filter(|record| {
             let is_gone = match record.removal {
                 None => false,
@@ -186,7 +193,8 @@ impl Checker<'_> {
             (record.generation, record.partition, record.removal) == (self.topic.generation, partition, None)
         };
         let end = self.topic.logs.get(partition as usize).map_or(0, |log| log.offsets.end);
-        self.missing(content).find(is_readable).map_or(end, |record| record.offset)
+        let unapplied = self.unapplied(content).map(|(record, _)| record).filter(|record| record.reuses_offset);
+        self.missing(content).chain(unapplied).filter(is_readable).map(|record| record.offset).min().unwrap_or(end)
     }
 
     /// Each record before the position must have a row. After a truncation, the position may still belong to the old log.
@@ -214,6 +222,8 @@ impl Checker<'_> {
                 && !content.divergences.contains(&(generation, record.partition))
                 && !content.gaps.iter().chain(&content.accepted).any(is_later_gap)
         });
-        unreported.map(|record| (Violation::WrongReport, format!("the loss of {record:?} was not reported")))
+        let unreported =
+            unreported.map(|record| (Violation::WrongReport, format!("the loss of {record:?} was not reported")));
+        unreported.or_else(|| self.find_stale_row(content))
     }
 }

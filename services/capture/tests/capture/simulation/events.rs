@@ -18,7 +18,7 @@ pub(super) fn produce(world: &mut World, is_transactional: bool) {
 }
 
 fn produce_to(world: &mut World, partition: usize, is_transactional: bool) {
-    let now_ms = world.journal.now_ms;
+    let (now_ms, reuses_keys) = (world.journal.now_ms, world.profile.mode.is_latest());
     let (random, registered) = (&mut world.random, world.registered_ms.len() as i32);
     let contents: Vec<(i64, Value)> = (0..random.within(1, 3))
         .map(|_| {
@@ -30,6 +30,8 @@ fn produce_to(world: &mut World, partition: usize, is_transactional: bool) {
                 3 => Value::WithoutSchemaId,
                 4 => Value::Undecodable(random.pick(&[UNUSABLE_SCHEMA, 99])),
                 5 if registered < SCHEMA_COUNT => Value::Early(registered + 1),
+                6..=13 if reuses_keys => Value::Tombstone,
+                14 if reuses_keys => Value::WithoutKey,
                 _ => Value::Valid(random.within(1, registered.into()) as i32),
             };
             (timestamp_ms, value)
@@ -37,9 +39,9 @@ fn produce_to(world: &mut World, partition: usize, is_transactional: bool) {
         .collect();
     let offsets = world.topic.produce(partition, is_transactional, &contents);
     let event = if contents.iter().any(|(_, value)| value.is_bad()) { "batch with a bad record" } else { "batch" };
-    world
-        .journal
-        .count(event, format_args!("{partition}: {offsets:?}, transactional {is_transactional}, {contents:?}"));
+    let keys = Vec::from_iter(world.topic.records.iter().rev().take(contents.len()).rev().map(|record| &record.key));
+    let details = format_args!("{partition}: {offsets:?}, transactional {is_transactional}, {contents:?}, {keys:?}");
+    world.journal.count(event, details);
 }
 
 fn begin_outage(world: &mut World, partition: usize) {
@@ -126,6 +128,11 @@ pub(super) fn cause(world: &mut World, event: Event) {
             journal.count("topic replaced by a copy", "");
         }
         Event::Outage => begin_outage(world, partition),
+        Event::Absence => {
+            let until_ms = journal.now_ms + random.within(5_000, 15_000);
+            journal.count("absence", until_ms - START_MS);
+            world.outages.push(Outage { service: Service::Brokers, writer: None, until_ms });
+        }
         Event::ClockChange => {
             let skew_ms = random.pick(&[-2 * DAY_MS, -60_000, 0, 3_000, 7_200_000, 2 * DAY_MS]);
             world.processes[random.between(0, WRITERS as u64) as usize].skew_ms = skew_ms;

@@ -209,6 +209,7 @@ impl History {
             _ => Destination::Iceberg { storage, catalog, maintenance: profile.maintenance },
         };
         let options = TableOptions {
+            mode: profile.mode,
             interval: INTERVAL,
             on_bad_record: profile.on_bad_record,
             restarts: self.restarts.clone(),
@@ -249,7 +250,10 @@ impl History {
             return;
         };
         let world = &mut *self.world.lock();
-        let has_lost_rows = world.journal.has("rollback") || world.journal.has("rows deleted by another program");
+        // In a table with one row for each key, the number of rows is no evidence against a rollback.
+        let is_latest = world.profile.mode.is_latest();
+        let cause = if is_latest { "expiry by another program" } else { "rows deleted by another program" };
+        let has_lost_rows = world.journal.has("rollback") || world.journal.has(cause);
         if reason.contains("--restart=") && world.journal.has("topic recreated") {
             let topic_id = world.topic.id();
             if reason.contains(&format!("--restart={topic_id}=beginning")) {
@@ -280,7 +284,9 @@ impl History {
                 let checkpoint: Json =
                     serde_json::from_str(&table.properties["odradek.capture.checkpoint"]).expect("JSON");
                 let version = world.lake.snapshots.get_mut(&current.manifest_list).expect("it has been checked");
-                version.content.accept(&checkpoint["position"]);
+                if !is_latest || world.journal.has("rollback") {
+                    version.content.accept(&checkpoint["position"]);
+                }
                 world.journal.count("snapshot accepted", &reason);
                 let updates = BTreeMap::from([(property.to_owned(), value.to_owned())]);
                 other_program::commit(world, vec![Update::SetProperties { updates }]);

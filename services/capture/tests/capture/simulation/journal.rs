@@ -15,6 +15,8 @@ pub(super) enum Violation {
     Lost,
     /// A record has several rows, or a deleted row has returned.
     Repeated,
+    /// A key still has a row that a later record should have replaced or removed.
+    Stale,
     /// A row belongs to an aborted or an open transaction.
     Uncommitted,
     /// A valid record is stored as a bad one.

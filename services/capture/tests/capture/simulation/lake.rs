@@ -26,9 +26,12 @@ pub(super) fn key_of(url: &str) -> &str {
 /// A snapshot as it was when it was committed.
 #[derive(Default)]
 pub(super) struct Version {
-    /// Its list, manifests and data files.
+    /// Its list, manifests, data files and delete files.
     pub(super) keys: BTreeSet<String>,
     pub(super) files: Vec<DataFile>,
+    pub(super) delete_files: Vec<DataFile>,
+    /// The URL of the data file and the position of each deleted row.
+    pub(super) deletes: BTreeSet<(String, u32)>,
     pub(super) content: Content,
 }
 
@@ -43,6 +46,8 @@ pub(super) struct Lake {
     /// The live files of each manifest, and the rows of each data file, by their URLs.
     manifests: BTreeMap<String, Vec<DataFile>>,
     rows: BTreeMap<String, Arc<[Row]>>,
+    /// The content of each delete file, by its URL.
+    pub(super) deletes: BTreeMap<String, Vec<(String, u32)>>,
     /// What readers of plain files see.
     plain: Content,
 }
@@ -159,6 +164,7 @@ impl Lake {
         let parent = snapshot.parent_snapshot_id.and_then(|id| table.snapshot(id));
         let parent = parent.map_or(&empty, |parent| &self.snapshots[&parent.manifest_list]);
         let (mut keys, mut files) = (BTreeSet::from([key_of(list).to_owned()]), Vec::new());
+        let (mut delete_files, mut deletes) = (Vec::new(), BTreeSet::new());
         for manifest in parse_manifest_list(list, get(list)?).expect("a manifest list") {
             if !self.manifests.contains_key(&manifest.path) {
                 let entries = parse_manifest(&manifest, get(&manifest.path)?).expect("a manifest");
@@ -166,7 +172,15 @@ impl Lake {
                 self.manifests.insert(manifest.path.clone(), live.map(|entry| entry.file).collect());
             }
             keys.insert(key_of(&manifest.path).to_owned());
-            files.extend_from_slice(&self.manifests[&manifest.path]);
+            let listed = if manifest.has_deletes { &mut delete_files } else { &mut files };
+            listed.extend_from_slice(&self.manifests[&manifest.path]);
+        }
+        for file in &delete_files {
+            if !self.deletes.contains_key(&file.path) {
+                self.deletes.insert(file.path.clone(), rows::read_deletes(&get(&file.path)?));
+            }
+            deletes.extend(self.deletes[&file.path].iter().cloned());
+            keys.insert(key_of(&file.path).to_owned());
         }
         let mut content = parent.content.clone();
         content.ids.clear();
@@ -178,7 +192,9 @@ impl Lake {
             if !parent.keys.contains(key) {
                 check_file(checker, table, file, &self.rows[&file.path]);
             }
-            checker.add_rows(&mut content, &self.rows[&file.path]);
+            let live =
+                (0..).zip(&*self.rows[&file.path]).filter(|(row, _)| !deletes.contains(&(file.path.clone(), *row)));
+            checker.add_rows(&mut content, &Vec::from_iter(live.map(|(_, row)| row.clone())));
             keys.insert(key.to_owned());
         }
         if let Some(position) = snapshot.summary.get("odradek.capture.position") {
@@ -186,22 +202,27 @@ impl Lake {
                 ("append", _) => "append",
                 ("replace", true) => "files merged",
                 ("replace", false) => "manifests merged",
+                _ if checker.profile.mode.is_latest() => "rows replaced",
                 _ => "days dropped",
             };
             checker.journal.count(event, position);
             checker.advance(&mut content, &serde_json::from_str(position).expect("JSON"), &snapshot.summary);
+            if checker.profile.mode.is_latest() {
+                checker.check_keys(&parent.content, &content);
+            }
             checker.check_kept(&parent.content, &content);
             checker.check_position(&content);
         } else {
             content.deleted.extend(parent.content.ids.difference(&content.ids));
         }
-        Some(Version { keys, files, content })
+        Some(Version { keys, files, delete_files, deletes, content })
     }
 }
 
 fn check_file(checker: &mut Checker<'_>, table: &TableMetadata, file: &DataFile, rows: &[Row]) {
-    let start_ms = i64::from(file.day.expect("a day")) * DAY_MS;
-    checker.check_rows(rows, &(start_ms..start_ms + DAY_MS), Some(table.schema()));
+    assert_eq!(file.day.is_none(), checker.profile.mode.is_latest(), "only a table that appends has partitions");
+    let period_ms = file.day.map(i64::from).map_or(i64::MIN..i64::MAX, |day| day * DAY_MS..(day + 1) * DAY_MS);
+    checker.check_rows(rows, &period_ms, Some(table.schema()));
     if file.record_count != rows.len() as i64 {
         checker.journal.fail(Violation::WrongRow, format!("{file:?} contains {} rows", rows.len()));
     }

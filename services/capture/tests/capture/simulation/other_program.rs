@@ -4,8 +4,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
+use odradek_capture_columns::{ParquetFile, encode_deletes, merge_parquet_without};
 use odradek_capture_iceberg::{
-    Entry, MAIN_BRANCH, ManifestWriter, Reference, Snapshot, Status, TableMetadata, Update, encode_manifest_list,
+    Content, DataFile, Entry, MAIN_BRANCH, ManifestWriter, Reference, Snapshot, Status, TableMetadata, Update,
+    encode_manifest_list,
 };
 
 use super::lake::{URL, key_of};
@@ -52,7 +54,59 @@ fn put(world: &mut World, url: &str, content: Bytes) {
     world.lake.objects.insert(key_of(url).to_owned(), content);
 }
 
-/// Replaces some data files with copies, or deletes the first file. The snapshot contains no position.
+/// Replaces some data files with copies, or deletes the first file.
+fn change_files(world: &mut World, deletes: bool) -> Vec<(Status, DataFile)> {
+    let (files, mut entries) = (world.lake.current().expect("the table has a snapshot").files.clone(), Vec::new());
+    for (index, mut file) in files.into_iter().enumerate() {
+        let is_removed = if deletes { index == 0 } else { world.random.one_in(3) };
+        entries.push((if is_removed { Status::Deleted } else { Status::Existing }, file.clone()));
+        if is_removed && !deletes {
+            let content = world.lake.objects[key_of(&file.path)].clone();
+            file.path = new_url(world, "data", "parquet");
+            put(world, &file.path, content);
+            entries.push((Status::Added, file));
+        }
+    }
+    entries
+}
+
+fn add_file(world: &mut World, content: Content, file: &ParquetFile) -> (Status, DataFile) {
+    let mut added = DataFile::parquet(new_url(world, "data", "parquet"), None, file);
+    added.content = content;
+    put(world, &added.path, file.bytes.clone());
+    (Status::Added, added)
+}
+
+/// Merges some data files without their deleted rows, or deletes one row by its position. A delete file may stay although it
+/// no longer applies to any file.
+fn change_rows(world: &mut World, table: &TableMetadata, deletes: bool) -> Vec<(Status, DataFile)> {
+    let current = world.lake.current().expect("the table has a snapshot");
+    let (files, delete_files, deleted) = (current.files.clone(), current.delete_files.clone(), current.deletes.clone());
+    let (merged, kept): (Vec<_>, Vec<_>) = files.into_iter().partition(|_| !deletes && !world.random.one_in(3));
+    let mut entries = Vec::new();
+    if let Some(file) = kept.first().filter(|file| deletes && file.record_count > 0) {
+        let row = world.random.between(0, file.record_count as u64) as u32;
+        let content = encode_deletes(&BTreeMap::from([(&*file.path, vec![row])])).expect("a delete file");
+        entries.push(add_file(world, Content::PositionDeletes, &content));
+    }
+    let inputs = Vec::from_iter(merged.iter().rev().map(|file| {
+        let rows = deleted.iter().filter(|(path, _)| *path == file.path).map(|(_, row)| *row);
+        (world.lake.objects[key_of(&file.path)].clone(), rows.collect())
+    }));
+    let content = merge_parquet_without(table.schema(), table.last_column_id, &inputs).expect("the files are intact");
+    if content.statistics.record_count > 0 {
+        entries.push(add_file(world, Content::Data, &content));
+    }
+    for file in delete_files {
+        let applies = world.lake.deletes[&file.path].iter().any(|(path, _)| kept.iter().any(|one| one.path == *path));
+        entries.push((if applies || world.random.one_in(2) { Status::Existing } else { Status::Deleted }, file));
+    }
+    entries.extend(merged.into_iter().map(|file| (Status::Deleted, file)));
+    entries.extend(kept.into_iter().map(|file| (Status::Existing, file)));
+    entries
+}
+
+/// Rewrites files or deletes rows. The snapshot contains no position.
 fn rewrite(world: &mut World, table: &TableMetadata, deletes: bool) {
     world
         .journal
@@ -67,24 +121,29 @@ fn rewrite(world: &mut World, table: &TableMetadata, deletes: bool) {
         summary: BTreeMap::from([("operation".to_owned(), if deletes { "delete" } else { "replace" }.to_owned())]),
         ..Snapshot::default()
     };
-    let mut writer = ManifestWriter::new(table, &snapshot);
-    let mut push = |status, file| {
-        writer.push(&Entry { status, snapshot_id, sequence_number, file_sequence_number: Some(sequence_number), file });
-    };
-    let files = world.lake.current().expect("the table has a snapshot").files.clone();
-    for (index, mut file) in files.into_iter().enumerate() {
-        let is_removed = if deletes { index == 0 } else { world.random.one_in(3) };
-        push(if is_removed { Status::Deleted } else { Status::Existing }, file.clone());
-        if is_removed && !deletes {
-            let content = world.lake.objects[key_of(&file.path)].clone();
-            file.path = new_url(world, "data", "parquet");
-            put(world, &file.path, content);
-            push(Status::Added, file);
+    let entries =
+        if world.profile.mode.is_latest() { change_rows(world, table, deletes) } else { change_files(world, deletes) };
+    let mut manifests = Vec::new();
+    for has_deletes in [false, true] {
+        let mut writer = ManifestWriter::with_content(table, &snapshot, has_deletes);
+        let listed = Vec::from_iter(entries.iter().filter(|(_, file)| (file.content != Content::Data) == has_deletes));
+        if has_deletes && listed.is_empty() {
+            continue;
         }
+        for (status, file) in listed.into_iter().cloned() {
+            writer.push(&Entry {
+                status,
+                snapshot_id,
+                sequence_number,
+                file_sequence_number: Some(sequence_number),
+                file,
+            });
+        }
+        let (manifest, content) = writer.finish(new_url(world, "metadata", "avro"));
+        put(world, &manifest.path, content);
+        manifests.push(manifest);
     }
-    let (manifest, content) = writer.finish(new_url(world, "metadata", "avro"));
-    put(world, &manifest.path, content);
-    put(world, &snapshot.manifest_list, encode_manifest_list(&snapshot, &[manifest]));
+    put(world, &snapshot.manifest_list, encode_manifest_list(&snapshot, &manifests));
     commit(world, vec![Update::AddSnapshot { snapshot }, move_main(snapshot_id)]);
 }
 

@@ -219,8 +219,8 @@ impl ObjectStore for Link {
         Box::pin(self.change_store(Service::Put, vec![Change::Create(key.to_owned(), content)]))
     }
 
-    fn get_range<'a>(&'a self, _: &'a str, _: Range<u64>) -> StoreFuture<'a, Bytes> {
-        unreachable!("a writer reads whole objects")
+    fn get_range<'a>(&'a self, key: &'a str, range: Range<u64>) -> StoreFuture<'a, Bytes> {
+        Box::pin(async move { Ok(self.get(key, usize::MAX).await?.slice(range.start as usize..range.end as usize)) })
     }
 
     fn get<'a>(&'a self, key: &'a str, max_bytes: usize) -> StoreFuture<'a, Bytes> {

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use odradek_capture::{BadRecordPolicy, FileFormat, Limits, Maintenance};
+use odradek_capture::{BadRecordPolicy, FileFormat, Limits, Maintenance, Mode};
 use odradek_harness::Random;
 
 use super::topic::Loss;
@@ -11,6 +11,8 @@ use super::topic::Loss;
 pub(super) const INTERVAL: Duration = Duration::from_secs(4);
 /// If the table has a retention, it drops only the records that the topic has given a much older timestamp.
 pub(super) const RETENTION: Duration = Duration::from_hours(365 * 24);
+/// Seeds that differ by a multiple of this have the same target and mode.
+pub(super) const SEED_CYCLE: u64 = 24;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Target {
@@ -43,6 +45,8 @@ pub(super) enum Event {
     /// A copy with the same records and another id replaces the topic.
     Mirror,
     Outage,
+    /// No writer reaches the brokers for a while, so that compaction can overtake them.
+    Absence,
     ClockChange,
     /// Both writers are paused for days.
     LongPause,
@@ -52,6 +56,7 @@ pub(super) enum Event {
 #[derive(Clone, Debug)]
 pub(super) struct Profile {
     pub(super) target: Target,
+    pub(super) mode: Mode,
     pub(super) maintenance: Maintenance,
     pub(super) on_bad_record: BadRecordPolicy,
     pub(super) limits: Limits,
@@ -89,6 +94,10 @@ impl Profile {
         if target == Target::SharedCatalog {
             events.extend([Event::OtherProgram; 4]);
         }
+        let is_latest = seed % SEED_CYCLE >= 16 && !matches!(target, Target::Files(_));
+        if is_latest && events.contains(&Event::Compaction) {
+            events.extend([Event::Compaction; 5].into_iter().chain([Event::Absence]));
+        }
         // The files of a racing commit and of its base must outlive the commits that it overwrites.
         let is_racy = target == Target::RacyCatalog;
         let table = odradek_capture_iceberg::Limits {
@@ -102,12 +111,20 @@ impl Profile {
         let own = |retention| Maintenance::Own { retention };
         Self {
             target,
-            maintenance: random.pick(&[Maintenance::External, own(None), own(None), own(Some(RETENTION))]),
+            mode: if is_latest { Mode::Latest { max_keys: 1000 } } else { Mode::Append },
+            maintenance: random.pick(&[
+                Maintenance::External,
+                own(None),
+                own(None),
+                own((!is_latest).then_some(RETENTION)),
+            ]),
             on_bad_record: if random.one_in(5) { BadRecordPolicy::Skip } else { BadRecordPolicy::Keep },
             limits: Limits {
                 buffer_bytes: random.pick(&[2000, 1 << 20, 1 << 20]),
                 open_buffers: random.pick(&[1, 2, 100]),
                 commit_entries: random.pick(&[2, 100]),
+                commit_keys: if is_latest { random.pick(&[3, 1000]) } else { 1 },
+                scan_pause: 2 * INTERVAL,
                 kept_claims: random.pick(&[1, 1, 3]),
                 kept_epochs: random.pick(&[1, 4, 4]),
                 table,

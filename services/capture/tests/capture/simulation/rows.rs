@@ -7,7 +7,7 @@ use bytes::Bytes;
 use flate2::read::GzDecoder;
 use jiff::civil::{DateTime, date};
 use parquet::file::reader::{FileReader, SerializedFileReader};
-use parquet::record::Field;
+use parquet::record::{Field, RowAccessor as _};
 use serde_json::{Value as Json, json};
 
 const EPOCH: DateTime = date(1970, 1, 1).at(0, 0, 0, 0);
@@ -19,6 +19,7 @@ pub(super) struct Row {
     pub(super) partition: i64,
     pub(super) offset: i64,
     pub(super) timestamp_ms: i64,
+    pub(super) key: Option<String>,
     pub(super) error: Option<String>,
     pub(super) raw: Option<Vec<u8>>,
     /// The field id, the name and the value of each column of the record's value that is not null.
@@ -35,12 +36,13 @@ fn to_row(columns: impl Iterator<Item = (i32, String, Json)>) -> Row {
         columns.filter(|(.., value)| !value.is_null()).partition(|(_, name, _)| name == "_kafka");
     let kafka = &kafka[0].2;
     let bytes = |name: &str| kafka[name].as_str().map(|text| STANDARD.decode(text).expect("Base64"));
-    let (key, timestamp) = (bytes("key").expect("each record has a key"), &kafka["timestamp"]);
+    let timestamp = &kafka["timestamp"];
     Row {
-        id: String::from_utf8_lossy(&key).parse().expect("a key is a number"),
+        id: kafka["headers"][0]["key"].as_str().and_then(|id| id.parse().ok()).expect("a header with the id"),
         partition: kafka["partition"].as_i64().expect("a partition"),
         offset: kafka["offset"].as_i64().expect("an offset"),
         timestamp_ms: timestamp.as_i64().or(timestamp.as_str().map(milliseconds)).expect("a timestamp"),
+        key: bytes("key").map(|key| String::from_utf8_lossy(&key).into_owned()),
         error: kafka["error"].as_str().map(str::to_owned),
         raw: bytes("raw"),
         columns,
@@ -49,7 +51,8 @@ fn to_row(columns: impl Iterator<Item = (i32, String, Json)>) -> Row {
 
 fn to_json(field: &Field) -> Json {
     match field {
-        Field::Null | Field::ListInternal(_) => Json::Null,
+        Field::Null => Json::Null,
+        Field::ListInternal(list) => list.elements().iter().map(to_json).collect(),
         Field::Int(number) => json!(number),
         Field::Long(number) => json!(number),
         Field::TimestampMicros(micros) => json!(micros / 1000),
@@ -58,6 +61,18 @@ fn to_json(field: &Field) -> Json {
         Field::Group(row) => row.get_column_iter().map(|(name, field)| (name.clone(), to_json(field))).collect(),
         _ => panic!("no schema has a field such as {field:?}"),
     }
+}
+
+/// The URL of the data file and the position of each row in a delete file.
+pub(super) fn read_deletes(content: &Bytes) -> Vec<(String, u32)> {
+    let reader = SerializedFileReader::new(content.clone()).expect("Parquet");
+    let rows = reader.get_row_iter(None).expect("a schema").map(|row| {
+        let row = row.expect("a row");
+        (row.get_string(0).expect("a URL").clone(), row.get_long(1).expect("a position") as u32)
+    });
+    let rows: Vec<_> = rows.collect();
+    assert!(rows.is_sorted(), "the specification demands that order: {rows:?}");
+    rows
 }
 
 pub(super) fn read(name: &str, content: &Bytes) -> Vec<Row> {

@@ -1,18 +1,19 @@
 // SPDX-License-Identifier: Apache-2.0
 //! A model of one topic, which responds as Kafka's leaders do, and remembers what has become of each record.
 
+use std::collections::BTreeMap;
 use std::ops::Range;
 
 use bytes::Bytes;
 use odradek_capture::{Cursor, PartitionRead};
-use odradek_client::{Fetched, Isolation};
+use odradek_client::Isolation;
 use odradek_harness::Random;
 use odradek_model::{TopicId, TopicName, TopicPartition};
-use odradek_records::{BatchBuilder, BatchOptions, ControlRecord};
+use odradek_records::{BatchBuilder, BatchOptions, ControlRecord, RecordHeader};
 use odradek_wire::messages::{AbortedTransaction, PartitionData};
 use uuid::Uuid;
 
-use super::journal::START_MS;
+use super::journal::{DAY_MS, START_MS};
 use super::values::Value;
 
 pub(super) const NAME: &str = "orders";
@@ -36,7 +37,7 @@ pub(super) enum Loss {
     Restore,
 }
 
-/// A record. Its id is its index in [`Topic::records`], and is also its key.
+/// A record. Its id is its index in [`Topic::records`], and is also its only header.
 #[derive(Clone, Debug)]
 pub(super) struct Record {
     /// How often the topic had been recreated.
@@ -44,6 +45,7 @@ pub(super) struct Record {
     pub(super) partition: i32,
     pub(super) offset: i64,
     pub(super) timestamp_ms: i64,
+    pub(super) key: Option<String>,
     pub(super) value: Value,
     pub(super) is_committed: bool,
     /// Whether another batch had this offset before a truncation.
@@ -74,6 +76,10 @@ pub(super) struct Log {
 pub(super) struct Topic {
     pub(super) generation: u64,
     copies: u64,
+    /// Otherwise the key of each record is its id.
+    reuses_keys: bool,
+    /// The latest timestamp of a key that can move to another partition.
+    newest_ms: i64,
     /// Increases whenever a broker restarts.
     pub(super) connection: u64,
     pub(super) logs: Vec<Log>,
@@ -112,10 +118,12 @@ impl Log {
 }
 
 impl Topic {
-    pub(super) fn new(partitions: i64) -> Self {
+    pub(super) fn new(partitions: i64, reuses_keys: bool) -> Self {
         Self {
             generation: 0,
             copies: 0,
+            reuses_keys,
+            newest_ms: START_MS,
             connection: 0,
             logs: (0..partitions).map(|_| Log::default()).collect(),
             records: Vec::new(),
@@ -130,7 +138,8 @@ impl Topic {
         *self = Self {
             generation: self.generation + 1,
             records: std::mem::take(&mut self.records),
-            ..Self::new(partitions)
+            newest_ms: self.newest_ms,
+            ..Self::new(partitions, self.reuses_keys)
         };
     }
 
@@ -142,6 +151,20 @@ impl Topic {
         }
     }
 
+    /// Some keys move when the topic gets more partitions. Their timestamps ascend, so the ids order the records of any key.
+    fn choose_key(&mut self, id: usize, partition: usize, (timestamp_ms, value): (i64, Value)) -> Option<String> {
+        if !self.reuses_keys {
+            return Some(id.to_string());
+        }
+        let number = Random::new(id as u64 ^ timestamp_ms.cast_unsigned()).between(0, 4) as usize;
+        let is_in_order = (self.newest_ms..START_MS + 1000 * DAY_MS).contains(&timestamp_ms);
+        if number > 0 && is_in_order && matches!(value, Value::Valid(_) | Value::Tombstone) {
+            self.newest_ms = timestamp_ms;
+            return Some(format!("moving-{}", partition + (number - 1) * self.logs.len()));
+        }
+        (value != Value::WithoutKey).then(|| format!("fixed-{partition}-{}", number % 2))
+    }
+
     /// Appends one batch with these timestamps and values, and returns its offsets.
     pub(super) fn produce(
         &mut self,
@@ -149,13 +172,16 @@ impl Topic {
         is_transactional: bool,
         contents: &[(i64, Value)],
     ) -> Range<i64> {
-        let (log, first_id) = (&mut self.logs[partition], self.records.len());
+        let first_id = self.records.len();
+        let keys = Vec::from_iter((first_id..).zip(contents).map(|(id, one)| self.choose_key(id, partition, *one)));
+        let log = &mut self.logs[partition];
         let first = log.offsets.end;
-        self.records.extend((first..).zip(contents).map(|(offset, &(timestamp_ms, value))| Record {
+        self.records.extend((first..).zip(contents).zip(keys).map(|((offset, &(timestamp_ms, value)), key)| Record {
             generation: self.generation,
             partition: partition as i32,
             offset,
             timestamp_ms,
+            key,
             value,
             is_committed: !is_transactional,
             reuses_offset: offset < log.highest_end,
@@ -196,7 +222,19 @@ impl Topic {
     pub(super) fn compact(&mut self, partition: usize, random: &mut Random) {
         let log = &self.logs[partition];
         let end = log.stable_end().min(log.batches.last().map_or(0, |active| active.offsets.start));
-        self.remove(partition, Removal::Compaction, |record| record.offset < end && random.one_in(3));
+        if !self.reuses_keys {
+            return self.remove(partition, Removal::Compaction, |record| record.offset < end && random.one_in(3));
+        }
+        // As Kafka's cleaner does, this keeps the last committed record of each key, but a tombstone only for a while.
+        let cleaned = log.batches.iter().flat_map(|batch| &batch.records).map(|id| &self.records[*id]);
+        let cleaned = cleaned.filter(|record| record.is_committed && record.offset < end);
+        let last: BTreeMap<_, _> = cleaned.map(|record| (record.key.clone(), record.offset)).collect();
+        let keeps_tombstones = random.one_in(4);
+        self.remove(partition, Removal::Compaction, |record| {
+            let is_needed =
+                last.get(&record.key) == Some(&record.offset) && (keeps_tombstones || record.value != Value::Tombstone);
+            record.offset < end && record.key.is_some() && !is_needed
+        });
     }
 
     /// Moves the log start, possibly into a batch, and returns it.
@@ -218,6 +256,13 @@ impl Topic {
             (kept > 0 && !log.has_lost_batches).then_some(())?;
         }
         let end = log.batches[kept].offsets.start;
+        // A replica's log ends with a batch, even if its compaction has emptied that. This model has no empty batches.
+        let is_compacted = |last: &Batch| {
+            last.marker.is_none() && last.records.last().is_none_or(|id| self.records[*id].offset + 1 < end)
+        };
+        if self.reuses_keys && log.batches[..kept].last().is_some_and(is_compacted) {
+            return None;
+        }
         if end < log.offsets.start
             || log.batches[kept..].iter().any(|batch| batch.transaction.is_some_and(|first| first < end))
         {
@@ -258,9 +303,16 @@ impl Topic {
             builder.append(0, Some(&key), Some(&value), &[]);
         }
         for &id in &batch.records {
-            let Record { offset, timestamp_ms, value, .. } = self.records[id];
-            let (delta, key) = ((offset - batch.offsets.start) as i32, id.to_string());
-            builder.append_at(delta, timestamp_ms, Some(key.as_bytes()), value.encode(id).as_deref(), &[]);
+            let Record { offset, timestamp_ms, ref key, value, .. } = self.records[id];
+            let (delta, name) = ((offset - batch.offsets.start) as i32, id.to_string());
+            let headers = [RecordHeader { key: name.as_bytes(), value: None }];
+            builder.append_at(
+                delta,
+                timestamp_ms,
+                key.as_ref().map(String::as_bytes),
+                value.encode(id).as_deref(),
+                &headers,
+            );
         }
         builder.build()
     }
@@ -306,6 +358,6 @@ impl Topic {
             ..PartitionData::default()
         };
         let name = TopicPartition { topic: TopicName::new(NAME).expect("the name is valid"), partition };
-        PartitionRead::Records { batches: Fetched::new(name, offset, data), end }
+        PartitionRead::records(name, offset, data, end)
     }
 }

@@ -49,6 +49,8 @@ pub(super) enum Value {
     /// It ends within its second field.
     Truncated,
     WithoutSchemaId,
+    /// It is valid, but a table with one row for each key needs a key.
+    WithoutKey,
     /// The registry never has a usable schema with this id.
     Undecodable(i32),
 }
@@ -64,7 +66,7 @@ fn push_long(bytes: &mut Vec<u8>, number: usize) {
 
 impl Value {
     pub(super) fn is_bad(self) -> bool {
-        matches!(self, Self::Truncated | Self::WithoutSchemaId | Self::Undecodable(_))
+        matches!(self, Self::Truncated | Self::WithoutSchemaId | Self::WithoutKey | Self::Undecodable(_))
     }
 
     fn fields(self, id: usize) -> impl Iterator<Item = (&'static str, Json)> {
@@ -84,6 +86,7 @@ impl Value {
         let schema = match self {
             Self::Valid(schema) | Self::Early(schema) | Self::Undecodable(schema) => schema,
             Self::Tombstone => return None,
+            Self::WithoutKey => return Self::Valid(1).encode(id),
             Self::WithoutSchemaId => return Some(format!("text {id}").into_bytes()),
             Self::Truncated => {
                 let mut bytes = Self::Valid(2).encode(id)?;

@@ -82,9 +82,9 @@ impl World {
     pub(super) fn new(seed: u64, profile: Profile, keeps_trace: bool) -> Self {
         let mut random = Random::new(seed);
         Self {
+            topic: Topic::new(random.within(1, 3), profile.mode.is_latest()),
             profile,
             journal: Journal { now_ms: START_MS, trace: keeps_trace.then(Vec::new), ..Journal::default() },
-            topic: Topic::new(random.within(1, 3)),
             lake: Lake::default(),
             registered_ms: BTreeMap::from([(1, 0)]),
             processes: [Process::default(); WRITERS],
