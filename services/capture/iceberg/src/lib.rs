@@ -7,7 +7,7 @@
 //! |---|---|
 //! | Iceberg's formats, in version 2 | `metadata`, `change`, `manifest`, `avro` |
 //! | ports and their adapters | `environment`, `storage`, `catalog`, `store_catalog`, `rest_catalog` |
-//! | the commit protocol | `position`, `file_name`, `table`, `draft`, `append` |
+//! | the commit protocol | `position`, `file_name`, `table`, `draft`, `schema_change`, `append` |
 //! | tables with one row for each key | `mode`, `keys`, `key_changes`, `index` |
 //! | merging, expiry and deletion | `maintenance` |
 //!
@@ -32,6 +32,7 @@ mod mode;
 mod planted;
 mod position;
 mod rest_catalog;
+mod schema_change;
 mod storage;
 mod store_catalog;
 mod table;
