@@ -36,12 +36,17 @@ impl Json {
     /// Returns [`Error::Invalid`] if the text is not JSON, [`Error::TooDeep`] if it is nested too deeply, and
     /// [`Error::TooComplex`] if `budget` runs out.
     pub fn parse(text: &str, budget: &mut Budget) -> Result<Self, Error> {
+        Ok(Self::parse_noting_repeats(text, budget)?.0)
+    }
+
+    /// Also returns whether an object repeats a key, whose earlier values are then missing.
+    pub(crate) fn parse_noting_repeats(text: &str, budget: &mut Budget) -> Result<(Self, bool), Error> {
         parser::parse(text, parser::Comments::Refused, budget)
     }
 
     /// Also skips the comments of Java, which Avro allows in schemas.
     pub(crate) fn parse_with_comments(text: &str, budget: &mut Budget) -> Result<Self, Error> {
-        parser::parse(text, parser::Comments::Skipped, budget)
+        Ok(parser::parse(text, parser::Comments::Skipped, budget)?.0)
     }
 
     /// The member of an object. The search is linear.

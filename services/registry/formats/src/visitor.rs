@@ -41,7 +41,7 @@ pub enum Value<'a> {
 pub enum Coverage {
     /// Nothing is missing.
     Complete,
-    /// The value has fields that its schema does not declare, or more digits than a timestamp or a double holds.
+    /// The value has fields that its schema does not declare, a repeated key in JSON, or more digits than a timestamp or a double holds.
     Partial,
 }
 

@@ -219,6 +219,8 @@ fn json_schema_types() {
         (&json!({"type": "object"}), r#"{"b": [1]}"#, "string", Exact(json!(r#"{"b":[1]}"#))),
         (&json!({"$ref": "#"}), r#"{"a": 1}"#, "string", Exact(json!(r#"{"a":1}"#))),
         (&json!({"type": "array", "items": [integer]}), "[1]", "string", Exact(json!("[1]"))),
+        (&point, r#"{"x": 2, "x": 1}"#, "{x long}", Partial(json!({"x": 1}))),
+        (&json!({"type": "object"}), r#"{"b": 1, "b": 2}"#, "string", Partial(json!(r#"{"b":2}"#))),
         (&point, r#"{"undeclared": 2, "x": 1}"#, "{x long}", Partial(json!({"x": 1}))),
         (
             &json!({"allOf": [point, {"properties": {"y": number}}]}),

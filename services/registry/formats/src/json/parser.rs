@@ -16,12 +16,13 @@ pub(super) enum Comments {
     Skipped,
 }
 
-pub(super) fn parse(text: &str, comments: Comments, budget: &mut Budget) -> Result<Json, Error> {
+/// Also returns whether an object repeats a key.
+pub(super) fn parse(text: &str, comments: Comments, budget: &mut Budget) -> Result<(Json, bool), Error> {
     budget.spend_bytes(text.len())?;
-    let mut parser = Parser { text, position: 0, comments, budget };
+    let mut parser = Parser { text, position: 0, comments, repeats_key: false, budget };
     let value = parser.read_value(0)?;
     parser.skip_space();
-    if parser.peek().is_some() { Err(parser.expected("the end of the text")) } else { Ok(value) }
+    if parser.peek().is_some() { Err(parser.expected("the end of the text")) } else { Ok((value, parser.repeats_key)) }
 }
 
 struct Parser<'a> {
@@ -29,6 +30,7 @@ struct Parser<'a> {
     /// Invariant: at the boundary of a character.
     position: usize,
     comments: Comments,
+    repeats_key: bool,
     budget: &'a mut Budget,
 }
 
@@ -119,7 +121,7 @@ impl Parser<'_> {
             let value = self.read_value(depth + 1)?;
             let place = *places.entry(key).or_insert(members.len());
             match members.get_mut(place) {
-                Some(member) => member.1 = value,
+                Some(member) => (member.1, self.repeats_key) = (value, true),
                 None => members.push((String::new(), value)),
             }
         }

@@ -119,7 +119,11 @@ fn parts(node: &Node) -> Vec<NodeId> {
 
 /// Decodes the text of a value whose schema has this shape.
 pub(crate) fn visit(shape: &Shape, text: &str, output: &mut Output<'_>, budget: &mut Budget) -> Result<(), Error> {
-    read(shape, "the value", &Json::parse(text, budget)?, output, budget)
+    let (value, repeats_key) = Json::parse_noting_repeats(text, budget)?;
+    if repeats_key {
+        output.coverage = Coverage::Partial;
+    }
+    read(shape, "the value", &value, output, budget)
 }
 
 /// `name` is the nearest property. Errors name it, and never quote the value.
