@@ -8,6 +8,7 @@ use std::io::{Read, Write as _};
 
 use bytes::{Buf as _, Bytes};
 use flate2::Compression;
+use odradek_registry_formats::{read_varint, write_varint};
 use serde_json::Value as Json;
 
 const MAGIC: &[u8] = b"Obj\x01";
@@ -145,15 +146,10 @@ fn take(input: &mut Bytes, length: usize) -> Result<Bytes, Invalid> {
 }
 
 fn read_long(input: &mut Bytes) -> Result<i64, Invalid> {
-    let mut zigzag = 0_u64;
-    for shift in (0..64).step_by(7) {
-        let byte = input.try_get_u8().map_err(|_| "it ends too early")?;
-        zigzag |= u64::from(byte & 0x7f) << shift;
-        if byte < 0x80 {
-            return Ok((zigzag >> 1) as i64 ^ -((zigzag & 1) as i64));
-        }
-    }
-    Err("a number is too long".to_owned())
+    let mut rest = &input[..];
+    let zigzag = read_varint(&mut rest).map_err(|_| "a number is incomplete or too long")?;
+    input.advance(input.len() - rest.len());
+    Ok((zigzag >> 1) as i64 ^ -((zigzag & 1) as i64))
 }
 
 fn read_bytes(input: &mut Bytes) -> Result<Bytes, Invalid> {
@@ -279,12 +275,7 @@ impl Encoder {
     /// Also encodes an int, and the index of a union's branch.
     pub(crate) fn long(&mut self, number: impl Into<i64>) {
         let number: i64 = number.into();
-        let mut zigzag = ((number << 1) ^ (number >> 63)) as u64;
-        while zigzag >= 0x80 {
-            self.0.push(zigzag as u8 | 0x80);
-            zigzag >>= 7;
-        }
-        self.0.push(zigzag as u8);
+        write_varint(&mut self.0, ((number << 1) ^ (number >> 63)) as u64);
     }
 
     pub(crate) fn boolean(&mut self, value: bool) {

@@ -31,4 +31,5 @@ pub use json::Json;
 pub use schema::Schema;
 pub use shape::{MAX_SHAPE_DEPTH, Shape, ShapeField, ShapeKind};
 pub use tagging::{Entity, EntityTags};
+pub use varint::{read_varint, write_varint};
 pub use visitor::{Coverage, DAYS, Value};

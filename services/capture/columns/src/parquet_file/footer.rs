@@ -4,6 +4,7 @@
 //! The crate `parquet` builds the schema by recursion without a limit, and a stack overflow ends the process. So the
 //! depth is checked first, in the bytes of Thrift's compact protocol.
 
+use odradek_registry_formats::read_varint;
 use parquet::file::metadata::{ParquetMetaData, ParquetMetaDataOptions, ParquetMetaDataReader};
 
 use crate::error::Error;
@@ -103,7 +104,6 @@ fn read_struct(input: &mut &[u8], depth: usize) -> Option<(u64, u64)> {
 
 /// A varint of at most 32 bits.
 fn varint(input: &mut &[u8]) -> Option<u64> {
-    let length = 1 + input.iter().take(5).position(|byte| *byte < 0x80)?;
-    let bits = input.split_off(..length)?.iter().rev().fold(0, |bits, byte| bits << 7 | u64::from(byte & 0x7f));
-    u32::try_from(bits).is_ok().then_some(bits)
+    let before = input.len();
+    read_varint(input).ok().filter(|bits| before - input.len() <= 5 && u32::try_from(*bits).is_ok())
 }
