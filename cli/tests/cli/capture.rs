@@ -10,29 +10,13 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Result, ensure};
 use odradek_client_tests::transactional::TransactionalProducer;
-use odradek_harness::{
-    RegistryApi, ServiceApi, ServiceProcess, TIMEOUT, TestFolder, checkout, eventually, http, ports,
-};
+use odradek_harness::{CaptureProcess as Capture, RegistryApi, TIMEOUT, TestFolder, checkout, eventually, http, ports};
 use serde_json::{Value, json};
 
 use crate::process::Dev;
 use crate::{ONE_OFFSETS_PARTITION, assert_has};
 
 const SMALL_CLUSTER: [&str; 2] = [ONE_OFFSETS_PARTITION, "--set=transaction.state.log.num.partitions=1"];
-
-/// The port of `/status`.
-#[derive(Debug)]
-struct StatusPage(u16);
-
-impl ServiceApi for StatusPage {
-    const COMMAND: &str = "capture";
-
-    fn on_loopback(port: u16) -> Self {
-        Self(port)
-    }
-}
-
-type Capture = ServiceProcess<StatusPage>;
 
 fn spawn(dev: &Dev, storage: &str, arguments: &[&str]) -> Result<Capture> {
     let common = ["-b", dev.bootstrap(), "--registry", dev.registry_url(), "--storage", storage];
@@ -42,8 +26,8 @@ fn spawn(dev: &Dev, storage: &str, arguments: &[&str]) -> Result<Capture> {
 /// Waits until the statuses of all tables meet the condition, and returns them.
 fn wait_for(capture: &mut Capture, holds: impl Fn(&Value) -> bool) -> Result<Value> {
     capture.process.eventually(TIMEOUT, || {
-        let tables = http::get(([127, 0, 0, 1], capture.api.0).into(), "/status")?.json()["tables"].take();
-        ensure!(tables.is_array() && holds(&tables), "{tables:#}");
+        let tables = capture.api.tables()?;
+        ensure!(holds(&tables), "{tables:#}");
         Ok(tables)
     })
 }

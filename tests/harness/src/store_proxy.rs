@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! A proxy in front of an object store that counts, delays, cuts and rejects requests.
+//! A proxy in front of an object store, or of a catalog of tables, that counts, delays, cuts and rejects requests.
 //!
 //! It forwards requests unchanged, so their signatures stay valid. It supports neither TLS, nor pipelining, nor request
 //! bodies without `Content-Length`.
@@ -21,6 +21,10 @@ const BUFFER_BYTES: usize = 256 << 10;
 const MAX_HEAD_BYTES: u64 = 64 << 10;
 /// About 2 MB, for tests that never take the lines.
 const MAX_REQUEST_LINES: usize = 10_000;
+/// Long enough for a client to retry first, and shorter than the time for which servers keep an idle connection.
+const MAX_LATENESS_MS: u64 = 5_000;
+/// A server may drop a request whose connection is closed, so the connection of a late request stays open for this long.
+const LATE_RESPONSE_TIME: Duration = Duration::from_secs(2);
 const REJECTION: &str =
     "<Error><Code>SlowDown</Code><Message>The proxy of the test rejects this request.</Message></Error>";
 
@@ -35,6 +39,8 @@ pub struct StoreProxyFaults {
     pub reject_per_mille: u64,
     /// The chance that the connection is cut, either within the request or within the response.
     pub cut_per_mille: u64,
+    /// The chance that a change takes effect up to five seconds after the client's connection was cut.
+    pub late_per_mille: u64,
 }
 
 /// The requests that a [`StoreProxy`] has received, including those with faults.
@@ -52,6 +58,10 @@ pub struct StoreRequests {
     pub rejected: u64,
     /// Requests of any kind whose connection was cut.
     pub cut: u64,
+    /// Changes that were forwarded completely, and whose response was cut.
+    pub lost_responses: u64,
+    /// Changes that were forwarded after the client's connection was cut.
+    pub late: u64,
     /// The bytes of all responses of the store, including their headers.
     pub response_bytes: u64,
 }
@@ -78,6 +88,7 @@ enum Action {
     Reject,
     CutRequest,
     CutResponse,
+    Late(Duration),
 }
 
 impl StoreProxy {
@@ -139,6 +150,7 @@ impl State {
             _ if request_line.contains("list-type=") || request_line.contains("comp=list") => self.requests.lists += 1,
             _ => self.requests.gets += 1,
         }
+        let is_change = ["PUT ", "POST ", "DELETE "].iter().any(|method| request_line.starts_with(method));
         let action = if self.random.between(0, 1000) < self.faults.reject_per_mille {
             self.requests.rejected += 1;
             Action::Reject
@@ -147,9 +159,16 @@ impl State {
         } else if self.random.between(0, 1000) < self.faults.cut_per_mille {
             self.requests.cut += 1;
             if self.random.between(0, 2) == 0 { Action::CutRequest } else { Action::CutResponse }
+        } else if is_change
+            && self.faults.late_per_mille > 0
+            && self.random.between(0, 1000) < self.faults.late_per_mille
+        {
+            self.requests.late += 1;
+            Action::Late(Duration::from_millis(self.random.between(0, MAX_LATENESS_MS)))
         } else {
             Action::Forward
         };
+        self.requests.lost_responses += u64::from(is_change && action == Action::CutResponse);
         let jitter = Duration::from_millis(self.random.between(0, self.faults.jitter.as_millis() as u64 + 1));
         (self.faults.delay + jitter, action)
     }
@@ -208,6 +227,15 @@ fn forward_requests(
             Action::CutRequest => {
                 server.write_all(head.as_bytes())?;
                 return copy(&mut reader, length / 2, server);
+            }
+            Action::Late(lateness) => {
+                let mut request = head.into_bytes();
+                copy(&mut reader, length, &mut request)?;
+                client.shutdown(Shutdown::Both)?;
+                std::thread::sleep(lateness);
+                server.write_all(&request)?;
+                std::thread::sleep(LATE_RESPONSE_TIME);
+                return Ok(());
             }
             Action::Forward | Action::CutResponse => {
                 cuts_response.store(action == Action::CutResponse, Ordering::SeqCst);

@@ -31,6 +31,7 @@ const FAULTS: StoreProxyFaults = StoreProxyFaults {
     jitter: Duration::from_millis(50),
     reject_per_mille: 100,
     cut_per_mille: 100,
+    late_per_mille: 0,
 };
 
 const BROKER_SETTINGS: [(&str, &str); 15] = [
