@@ -7,7 +7,7 @@
 # usage: tools/setup/clients.sh [--jars | --clients-jar | --connect-jars | --connect-plugins | --streams-jars |
 #                         --flink-jars | --spring-jars | --postgres | --python | --registry-jars | --registry-python |
 #                         --registry-node | --rest-proxy-python | --older-clients | --legacy-clients | --older-python |
-#                         --older-node | --suite-jars | --tables-python | --tiered-plugin]
+#                         --older-node | --suite-jars | --tables-python | --table-jars | --tiered-plugin]
 #   (nothing)           install what is missing; says nothing when all is there
 #   --jars              print the folder of Apache Kafka's jars, whether they are there or not
 #   --clients-jar       print the path of the kafka-clients jar (ODRADEK_KAFKA_CLIENTS_JAR)
@@ -28,6 +28,7 @@
 #   --older-node        print the folder node_modules with kafka-node and NestJS
 #   --suite-jars        print the folder that has a folder of jars for each version of Apache Kafka's own tests
 #   --tables-python     print the path of the Python that has pyiceberg and DuckDB
+#   --table-jars        print the folder that has a folder of jars each for Spark, Iceberg's catalog and the Avro converter
 #   --tiered-plugin     print the path of the jar with Apache Kafka's plugin LocalTieredStorage
 if [ "${BASH_SOURCE[0]}" = "$0" ]; then
   set -euo pipefail
@@ -66,6 +67,7 @@ registry_jars_folder() { jars_folder registry; }
 registry_python_folder() { echo "$cache/python-$(key "" "$root/.python-version" "$setup/registry-requirements.txt")"; }
 registry_node_folder() { echo "$cache/registry-packages-$(key "" "$root/tests/clients/node/package-lock.json")"; }
 tables_python_folder() { echo "$cache/python-$(key "" "$root/.python-version" "$setup/tables-requirements.txt")"; }
+table_jars_folder() { jars_folder spark iceberg-catalog avro-converter; }
 rest_proxy_python_folder() { echo "$cache/python-$(key "" "$root/.python-version" "$setup/rest-proxy-requirements.txt")"; }
 
 kafka_version() { sed -n 's|.*<kafka.version>\(.*\)</kafka.version>.*|\1|p' "$setup/jars/kafka/pom.xml"; }
@@ -215,6 +217,14 @@ install_tables() {
     "$setup/tables-requirements.txt"
 }
 
+# The programs that share a table with the capture, or feed it.
+install_table_programs() {
+  local jars
+  jars="$(table_jars_folder)"
+  java_present
+  [ -d "$jars" ] || locked jars fetch_jars "$jars" "Spark and Apache Iceberg (about 500 MB)" spark iceberg-catalog avro-converter
+}
+
 # The databases, and Kafka Connect's plugins for them.
 install_databases() {
   local plugins
@@ -254,6 +264,7 @@ if [ "${BASH_SOURCE[0]}" = "$0" ]; then
   --registry-python) echo "$(registry_python_folder)/bin/python3" ;;
   --registry-node) echo "$(registry_node_folder)/node_modules" ;;
   --tables-python) echo "$(tables_python_folder)/bin/python3" ;;
+  --table-jars) table_jars_folder ;;
   --rest-proxy-python) echo "$(rest_proxy_python_folder)/bin/python3" ;;
   *)
     sed -n '3,/^if/s/^# \{0,1\}//p' "${BASH_SOURCE[0]}" | grep -v '^if' >&2

@@ -162,7 +162,7 @@ impl DatabaseServer {
     fn connect_to(&self, database: &str) -> Result<SqlSession> {
         let mut client = Command::new(self.client.get_program());
         client.args(self.client.get_args()).arg(database);
-        SqlSession::start(client)
+        SqlSession::start(client, STATEMENT_TIMEOUT)
     }
 }
 
@@ -222,6 +222,7 @@ pub struct SqlSession {
     statements: ChildStdin,
     rows: Receiver<String>,
     errors: tempfile::NamedTempFile,
+    timeout: Duration,
 }
 
 /// The client prints it after the rows of a statement.
@@ -230,7 +231,8 @@ const END_OF_ROWS: &str = "end of rows";
 const WAITING_ROWS: usize = 1_000;
 
 impl SqlSession {
-    fn start(mut command: Command) -> Result<Self> {
+    /// Starts a client that reads statements from its input, and prints a line for each row within `timeout`.
+    pub fn start(mut command: Command, timeout: Duration) -> Result<Self> {
         let errors = tempfile::NamedTempFile::new()?;
         command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(File::create(errors.path())?);
         let mut client = command.spawn().with_context(|| format!("starting {command:?}"))?;
@@ -240,20 +242,20 @@ impl SqlSession {
         std::thread::spawn(move || {
             BufReader::new(stdout).lines().map_while(Result::ok).try_for_each(|line| sender.send(line))
         });
-        Ok(Self { client, statements, rows, errors })
+        Ok(Self { client, statements, rows, errors, timeout })
     }
 
     /// Runs statements, each with its semicolon, and returns their rows: columns with tabs between them.
     ///
     /// # Errors
-    /// A statement fails, and the client has exited; or it takes longer than a minute.
+    /// A statement fails, and the client has exited; or it exceeds the timeout.
     pub fn run(&mut self, statements: &str) -> Result<Vec<String>> {
         // After a failure the client has exited, and its errors say more than that of the pipe.
         let _ =
             writeln!(self.statements, "{statements}\nSELECT '{END_OF_ROWS}';").and_then(|()| self.statements.flush());
         let mut rows = Vec::new();
         loop {
-            match self.rows.recv_timeout(STATEMENT_TIMEOUT) {
+            match self.rows.recv_timeout(self.timeout) {
                 Ok(row) if row == END_OF_ROWS => return Ok(rows),
                 Ok(row) => rows.push(row),
                 Err(error) => bail!("{statements}: {error}: {}", log_tail(self.errors.path())),

@@ -104,7 +104,11 @@ impl TransactionalProducer {
     }
 
     fn send_bytes(&self, topic: &str, partition: i32, value: &[u8]) -> Result<()> {
-        let record: BaseRecord<'_, (), _> = BaseRecord::to(topic).partition(partition).payload(value);
+        self.send_record(BaseRecord::to(topic).partition(partition).payload(value))
+    }
+
+    /// As [`Self::send`], for any record.
+    pub fn send_record(&self, record: BaseRecord<'_, [u8], [u8]>) -> Result<()> {
         self.unacknowledged.change(|count| *count += 1);
         self.client.send(record).map_err(|(error, _)| {
             self.unacknowledged.change(|count| *count -= 1);
@@ -128,6 +132,11 @@ impl TransactionalProducer {
     /// The member or the producer was fenced.
     pub fn send_offsets(&self, offsets: &TopicPartitionList, member: &ConsumerGroupMetadata) -> Result<()> {
         Ok(self.client.send_offsets_to_transaction(offsets, member, TIMEOUT)?)
+    }
+
+    /// Waits until each record has been acknowledged, or has failed.
+    pub fn flush(&self) -> Result<()> {
+        self.unacknowledged.wait()
     }
 
     /// Aborts the transaction.

@@ -20,7 +20,8 @@ fn classpath(option: &str) -> Result<Vec<PathBuf>> {
     jars_in(&folder(option)?)
 }
 
-fn jars_in(folder: &Path) -> Result<Vec<PathBuf>> {
+/// All jars in a folder, which must have at least one.
+pub fn jars_in(folder: &Path) -> Result<Vec<PathBuf>> {
     let mut jars = Vec::new();
     for entry in std::fs::read_dir(folder).into_iter().flatten() {
         let path = entry?.path();
@@ -156,6 +157,13 @@ pub fn tables_python() -> Result<PathBuf> {
     let python = folder("--tables-python")?;
     ensure!(python.is_file(), "{} is missing: run `tools/setup/install tables`", python.display());
     Ok(python)
+}
+
+/// The folder with the jars of `spark`, `iceberg-catalog` or `avro-converter`.
+pub fn table_program(name: &str) -> Result<PathBuf> {
+    let jars = folder("--table-jars")?.join(name);
+    ensure!(jars.is_dir(), "{} is missing: run `tools/setup/install table-programs`", jars.display());
+    Ok(jars)
 }
 
 /// The folder `node_modules` with the clients of the schema registry.

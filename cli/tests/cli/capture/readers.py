@@ -3,17 +3,23 @@
 
 usage: readers.py -c SQL                  prints the result, as the program `duckdb` does
        readers.py --rows READER:PATH...   prints a line of JSON with the rows of each table, by partition and offset
+
+PATH is a directory, an `s3://` URL, or a catalog's URL followed by `/NAMESPACE.TABLE`. For the last two, the environment has
+AWS_ENDPOINT_URL and the credentials.
 """
 import base64
 import datetime
 import decimal
 import json
 import math
+import os
 import pathlib
 import sys
 import sysconfig
 
 import duckdb
+
+ENDPOINT = os.environ.get("AWS_ENDPOINT_URL")
 
 
 def connect():
@@ -23,6 +29,10 @@ def connect():
     for extension in packages.glob("duckdb_extension_*/extensions/*/*.duckdb_extension"):
         connection.execute(f"INSTALL '{extension}'")
     connection.execute("SET TimeZone = 'UTC'")
+    if ENDPOINT:
+        connection.execute(f"""CREATE SECRET (
+            TYPE s3, ENDPOINT '{ENDPOINT.removeprefix("http://")}', USE_SSL false, URL_STYLE 'path',
+            KEY_ID '{os.environ["AWS_ACCESS_KEY_ID"]}', SECRET '{os.environ["AWS_SECRET_ACCESS_KEY"]}')""")
     return connection
 
 
@@ -53,16 +63,42 @@ def spell(value, arrow_type):
     return value
 
 
+def rows_of(table):
+    return [{field.name: spell(row[field.name], field.type) for field in table.schema} for row in table.to_pylist()]
+
+
+def read_with_pyiceberg(path):
+    from pyiceberg.catalog.rest import RestCatalog
+    from pyiceberg.table import StaticTable
+
+    properties = {"s3.endpoint": ENDPOINT, "s3.region": "us-east-1"} if ENDPOINT else {}
+    if path.startswith("http://"):
+        url, name = path.rsplit("/", 1)
+        table = RestCatalog("lake", uri=url, **properties).load_table(name)
+    else:
+        table = StaticTable.from_metadata(path if "://" in path else f"file://{path}", properties)
+    return rows_of(table.scan().to_arrow())
+
+
+def read_json_lines(connection, path):
+    lines = connection.execute(f"SELECT json FROM read_ndjson_objects('{path}/*/*/*.jsonl.gz')").fetchall()
+    return [json.loads(line) for line, in lines]
+
+
 def read(connection, reader, path):
     if reader == "pyiceberg":
-        from pyiceberg.table import StaticTable
-
-        return StaticTable.from_metadata(f"file://{path}").scan().to_arrow()
+        return read_with_pyiceberg(path)
+    if reader == "read_ndjson_objects":
+        return read_json_lines(connection, path)
     source = {
         "iceberg_scan": f"iceberg_scan('{path}')",
         "read_parquet": f"read_parquet('{path}/*/*/*.parquet', union_by_name = true, hive_partitioning = false)",
     }[reader]
-    return connection.execute(f"SELECT * FROM {source}").to_arrow_table()
+    if path.startswith("http://"):
+        url, name = path.rsplit("/", 1)
+        connection.execute(f"ATTACH IF NOT EXISTS '' AS lake (TYPE iceberg, ENDPOINT '{url}', AUTHORIZATION_TYPE 'none')")
+        source = f"lake.{name}"
+    return rows_of(connection.execute(f"SELECT * FROM {source}").to_arrow_table())
 
 
 def main(mode, *arguments):
@@ -71,8 +107,7 @@ def main(mode, *arguments):
         connection.sql(arguments[0]).show(max_width=1000)
         return
     for argument in arguments:
-        table = read(connection, *argument.split(":", 1))
-        rows = [{field.name: spell(row[field.name], field.type) for field in table.schema} for row in table.to_pylist()]
+        rows = read(connection, *argument.split(":", 1))
         print(json.dumps(sorted(rows, key=lambda row: (row["_kafka"]["partition"], row["_kafka"]["offset"]))))
 
 

@@ -27,6 +27,7 @@ mod rest_proxy;
 mod secured;
 mod streams;
 mod streams_groups;
+mod tables;
 mod tiered;
 mod tokens;
 mod tools;
