@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Brokers, registry, REST proxy, console and command line together: each way to read yields the values that each way
+//! Brokers, registry, REST proxy, console, capture and command line together: each way to read yields the values that each way
 //! has written, and reports any record that it leaves out. See "The whole platform" in `docs/design/testing-clients.md`.
 //!
 //! `ODRADEK_CHECK_SEED` repeats the schedule of the faults, and `ODRADEK_CHECK_KEEP=1` keeps data and logs.
@@ -7,6 +7,7 @@
 #![expect(clippy::print_stdout, reason = "the schedule of a run helps to diagnose its failure")]
 
 mod accounts;
+mod capture;
 mod faults;
 mod history;
 mod orders;
@@ -92,6 +93,10 @@ fn run(time: Duration) -> Result<()> {
     let outcome = run_rounds(&mut programs, &endpoints, &history, time);
     let mut history = history.into_inner();
     let mut errors = Vec::from_iter(outcome.err());
+    match capture::read(&programs.brokers.bootstrap(), &programs.tables) {
+        Ok(readings) => history.readings.extend(readings),
+        Err(error) => errors.push(error.context(programs.capture.process.log_tail())),
+    }
     for topic in TOPICS {
         match eventually(RECOVERY_TIMEOUT, || read_partition(&programs.brokers.bootstrap(), topic.name, 0)) {
             Ok(records) => {

@@ -1,17 +1,19 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Starts three brokers with ACLs, the three services with logins, and Confluent's client for Python.
+//! Starts three brokers with ACLs, the three services with logins, a capture, and Confluent's client for Python.
 
 use std::fs::read_to_string;
+use std::path::PathBuf;
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use odradek_harness::{
-    BrokerProcesses, ClusterOptions, Flavor, Process, ProxyApi, ProxyProcess, RegistryApi, RegistryProcess, ServiceApi,
-    ServiceProcess, TIMEOUT, TestFolder, checkout, jars, ports, program,
+    BrokerProcesses, CaptureProcess, ClusterOptions, Flavor, Process, ProxyApi, ProxyProcess, RegistryApi,
+    RegistryProcess, ServiceApi, ServiceProcess, TIMEOUT, TestFolder, checkout, jars, ports, program,
 };
 use tempfile::NamedTempFile;
 
+use super::capture;
 use super::orders::TOPICS;
 use super::relay::Relay;
 use crate::rest_proxy::cluster::odradek;
@@ -85,6 +87,9 @@ impl Endpoints {
 
 pub(super) struct Programs {
     python: Process,
+    pub(super) capture: CaptureProcess,
+    /// The directory of the capture's tables.
+    pub(super) tables: PathBuf,
     console: ServiceProcess<ConsoleApi>,
     proxy: ProxyProcess,
     pub(super) registry: RegistryProcess,
@@ -138,8 +143,10 @@ impl Programs {
             command_config: write_config(APPLICATION, &registry_settings)?,
         };
         python.eventually(TIMEOUT, || endpoints.python.connect())?;
+        let tables = folder.path().join("tables");
+        let capture = capture::start(&endpoints.command_config, &tables)?;
         let relays = [to_registry, to_proxy, to_console];
-        Ok((Self { python, console, proxy, registry, brokers, relays, _folder: folder }, endpoints))
+        Ok((Self { python, capture, tables, console, proxy, registry, brokers, relays, _folder: folder }, endpoints))
     }
 
     pub(super) fn registry_as_admin(&self) -> RegistryApi {
@@ -149,6 +156,7 @@ impl Programs {
     pub(super) fn check_running(&mut self) -> Result<()> {
         let others = [&mut self.python, &mut self.console.process, &mut self.proxy.process, &mut self.registry.process];
         others.into_iter().try_for_each(Process::check_running)?;
+        self.capture.process.check_running()?;
         self.brokers.check_running()
     }
 }
