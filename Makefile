@@ -204,8 +204,13 @@ check-rest-proxy: setup-rest-proxy ## The REST proxy: real clients, schemathesis
 	tools/checks/run rest-proxy $(ARGS)
 
 .PHONY: check-platform
-check-platform: setup-registry ## Ten minutes of records with schemas through clients, proxy, command line and console, while brokers and the registry fail; ARGS=name.
+check-platform: setup-registry ## Ten minutes of records with schemas through clients, proxy, command line, console and capture, while brokers and the registry fail; ARGS=name.
+	@tools/setup/install tables
 	tools/checks/run platform $(ARGS)
+
+.PHONY: check-tables
+check-tables: setup-tables ## The capture with Spark, Iceberg's REST catalog, MinIO and Debezium; ten minutes of faults; its speed and memory; ARGS=name.
+	tools/checks/run tables $(ARGS)
 
 .PHONY: check-ecosystem
 check-ecosystem: setup-ecosystem ## Kafka Connect between two databases, and MirrorMaker 2, while brokers are killed.
@@ -368,7 +373,7 @@ help:
 help-all: ## Also lists the simulations, long checks, benchmarks, images and releases.
 	@awk -v all=1 -f tools/docs/help.awk Makefile
 
-.PHONY: setup-base setup-minio setup-test-all setup-clients setup-ecosystem setup-registry setup-rest-proxy setup-streams setup-frameworks setup-console setup-keycloak setup-bench setup-images setup-release setup-e2e setup-lint
+.PHONY: setup-base setup-minio setup-test-all setup-clients setup-ecosystem setup-registry setup-rest-proxy setup-tables setup-streams setup-frameworks setup-console setup-keycloak setup-bench setup-images setup-release setup-e2e setup-lint
 setup-base:
 	@tools/setup/install base
 setup-minio:
@@ -383,6 +388,8 @@ setup-registry:
 	@tools/setup/install base clients registry registry-node
 setup-rest-proxy:
 	@tools/setup/install base clients registry registry-node rest-proxy browser
+setup-tables:
+	@tools/setup/install base minio clients databases tables table-programs
 setup-streams:
 	@tools/setup/install base clients streams
 setup-frameworks:

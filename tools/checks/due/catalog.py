@@ -215,7 +215,13 @@ WITH_CLIENTS = [
         "flood": part("make check-rest-proxy ARGS=flood", 3, build=f"{debug_build('clients')} && {DIST_BUILD}", needs_idle_machine=True),
     }, setup="make setup-rest-proxy", days=14),
     Check("check-platform", f"{SCHEDULE} make check-platform", 12, seeds=SCHEDULE_SEED,
-          setup="make setup-registry", build=debug_build("clients")),
+          setup="make setup-registry && tools/setup/install tables", build=debug_build("clients")),
+    *target("check-tables", {
+        "faults": part(f"{SCHEDULE} make check-tables ARGS=tables::faults", 13, seeds=SCHEDULE_SEED, days=7),
+        "figures": part(
+            "make check-tables ARGS=tables::figures", 8, build=f"{debug_build('clients')} && {DIST_BUILD}", needs_idle_machine=True),
+        "others": part(f"{SCHEDULE} make check-tables ARGS='tables:: {skip('tables::faults')}'", 12, seeds=SCHEDULE_SEED),
+    }, setup="make setup-tables", build=debug_build("clients"), needs=("micromamba",), days=14),
     Check("check-ecosystem", f"make check-ecosystem ARGS='ecosystem:: {skip('ecosystem::migration')}'", 12, days=14,
           setup="make setup-ecosystem", build=debug_build("clients")),
     # A run in which no client has read from the bucket has checked nothing.

@@ -6,4 +6,4 @@
 mod files;
 mod migration;
 mod mirrors;
-mod tables;
+pub(crate) mod tables;

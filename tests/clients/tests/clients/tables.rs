@@ -4,7 +4,9 @@
 
 #![expect(clippy::print_stdout, reason = "the steps and figures of a run are its report")]
 
+mod debezium;
 mod faults;
+mod figures;
 mod lake;
 pub(crate) mod readers;
 #[allow(dead_code, reason = "the tests of the columns use the rest")]

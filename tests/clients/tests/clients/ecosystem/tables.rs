@@ -12,9 +12,9 @@ use std::fmt::Write as _;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-const TOPIC: &str = "shop.public.items";
+pub(crate) const TOPIC: &str = "shop.public.items";
 /// The cleaner of Apache Kafka and of Odradek must have work during the run.
-const TOPIC_SETTINGS: [(&str, &str); 4] = [
+pub(crate) const TOPIC_SETTINGS: [(&str, &str); 4] = [
     ("cleanup.policy", "compact"),
     ("segment.ms", "5000"),
     ("min.cleanable.dirty.ratio", "0.01"),
@@ -22,7 +22,7 @@ const TOPIC_SETTINGS: [(&str, &str); 4] = [
 ];
 /// Rows that exist before Debezium starts, which it reads in its initial snapshot.
 const FIRST_ROWS: u64 = 1_000;
-const CREATE_TABLE: &str = "CREATE TABLE items (id bigint PRIMARY KEY, name text NOT NULL, price numeric(10, 2), \
+pub(crate) const CREATE_TABLE: &str = "CREATE TABLE items (id bigint PRIMARY KEY, name text NOT NULL, price numeric(10, 2), \
      amount integer NOT NULL, sold boolean NOT NULL);";
 const SELECT: &str = "SELECT id, name, price, amount, CASE WHEN sold THEN 'yes' ELSE 'no' END FROM items ORDER BY id;";
 /// Time between two transactions of ten changes each.
@@ -32,7 +32,7 @@ const CONNECTOR_TIMEOUT: Duration = Duration::from_mins(2);
 /// Timeout for the last changes, once all brokers run.
 const ARRIVAL_TIMEOUT: Duration = Duration::from_mins(3);
 
-fn source(database: &DatabaseServer) -> Value {
+pub(crate) fn source(database: &DatabaseServer) -> Value {
     json!({
         "connector.class": "io.debezium.connector.postgresql.PostgresConnector",
         "plugin.name": "pgoutput",
