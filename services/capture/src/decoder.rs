@@ -77,8 +77,9 @@ impl Decoder {
         self.plans.clear();
     }
 
-    /// To be called when offsets may get other records than before.
+    /// To be called when offsets may get other records than before, or ids other schemas. A plan contains its schema.
     pub(crate) fn forget_schemas(&mut self) {
+        self.plans.clear();
         self.schemas.clear();
         self.bytes = 0;
     }
@@ -160,7 +161,6 @@ impl Decoder {
     ) -> Result<(), Error> {
         if self.bytes > MAX_CACHE_BYTES {
             self.forget_schemas();
-            self.forget_plans();
         }
         let ends = Arc::new(ends.clone());
         let mut ids: Vec<SchemaId> = first.iter().chain(later.difference(first)).take(MAX_LOOKUPS).copied().collect();

@@ -87,6 +87,8 @@ impl Session<'_> {
             && (planted.has(PlantedBug::NewConnectionNotChecked) || is_same_log(probe, position).await?)
         {
             self.checked.insert(partition, connection);
+            // The registry may have been restored together with the broker, even if this partition has lost nothing.
+            self.decoder.forget_schemas();
             return Ok(true);
         }
         // The user names the first record that the table lacks, so any earlier row may come from the lost log.

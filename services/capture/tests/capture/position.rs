@@ -148,6 +148,24 @@ async fn a_record_that_takes_the_offset_of_a_marker_is_not_skipped() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn after_a_restore_an_id_gets_its_new_schema_at_once() {
+    for kept_records in [0, 1] {
+        let mut world = World::new(KINDS[0]);
+        world.options.interval = Duration::from_hours(12);
+        world.produce(0, 1, "a");
+        let writer = world.start();
+        sleep(Duration::from_secs(5)).await;
+        world.topic.change(0, |log| log.entries.truncate(kept_records));
+        world.topic.0.lock().connection += 1;
+        world.registry.0.lock().renumbering = 6;
+        produce_in(&world, [1], "b");
+        sleep(Duration::from_secs(5)).await;
+        writer.stop().await;
+        assert!(world.metadata().await.schema().find(&["field_7"]).is_some(), "{kept_records}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_divergence_before_the_stored_epochs_stops_the_table_until_the_user_names_its_offset() {
     for kind in KINDS {
         let mut world = World::new(kind);

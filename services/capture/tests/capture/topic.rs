@@ -129,6 +129,8 @@ impl Source for TestTopic {
 pub(crate) struct RegistryState {
     /// Schema `n` has one string field, `field_n`. All higher ids are unknown.
     pub(crate) highest_id: i32,
+    /// Added to `n` in the names of the fields, as if the registry had been restored and had used the ids again.
+    pub(crate) renumbering: i32,
     pub(crate) is_down: bool,
     pub(crate) lookups: usize,
 }
@@ -150,6 +152,8 @@ impl SchemaLookup for TestRegistry {
         } else if id > SchemaId::Number(state.highest_id) {
             Ok(Lookup::Unknown)
         } else {
+            let SchemaId::Number(id) = id else { panic!("no record has a GUID") };
+            let id = id + state.renumbering;
             let text =
                 format!(r#"{{"type": "record", "name": "R", "fields": [{{"name": "field_{id}", "type": "string"}}]}}"#);
             Ok(Lookup::Found(Arc::new(Schema::parse(Format::Avro, &text, &[], &mut Budget::default()).unwrap()), 100))
