@@ -20,6 +20,7 @@ mod options;
 mod planted;
 mod ports;
 mod probe;
+mod read_quota;
 mod registry_lookup;
 mod reporter;
 mod resume;

@@ -2,7 +2,7 @@
 //! Compares the rows of a table with the keys in its topic, without I/O. See "Missed tombstones" in `docs/protocol/tables.md`.
 
 use std::collections::BTreeMap;
-use std::ops::{ControlFlow, Range};
+use std::ops::Range;
 
 use odradek_capture_columns::stored_timestamp_ms;
 use odradek_capture_iceberg::{KeyHash, KeyHasher, Position, Version};
@@ -10,6 +10,7 @@ use odradek_client::{Fetched, Isolation};
 use odradek_model::Offset;
 
 use crate::ports::{Cursor, Fetch};
+use crate::read_quota::ReadQuota;
 
 /// What the records so far show about a row.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -75,6 +76,7 @@ impl Scan {
         else {
             return Ok(false);
         };
+        let mut quota = ReadQuota::default();
         let read = batches.map(|batches| {
             batches.for_each(|record| {
                 let find = |key| self.rows.binary_search_by_key(&self.hasher.hash(key), |(hash, _)| *hash).ok();
@@ -84,7 +86,7 @@ impl Scan {
                     let is_tombstone = record.value.is_none() && record.offset < position.next_offset;
                     self.verdicts[index] = self.verdicts[index].after(self.rows[index].1, version, is_tombstone);
                 }
-                Ok::<_, odradek_client::Error>(ControlFlow::Continue(()))
+                Ok::<_, odradek_client::Error>(quota.spend(&record))
             })
         });
         let next = read.transpose()?.unwrap_or(offset);

@@ -39,6 +39,10 @@ const POLL_INTERVAL: Duration = Duration::from_millis(500);
 const DESCRIBE_INTERVAL: Duration = Duration::from_secs(3);
 /// The longest pause between two attempts, and so the longest delay after an outage.
 const MAX_BACKOFF: Duration = Duration::from_secs(8);
+/// The pause between two slices of decoding, in which the thread serves other tables.
+const SLICE_PAUSE: Duration = Duration::from_millis(1);
+/// After this many pauses, the rest of a response is dropped and fetched again, so that the table can commit in between.
+const MAX_PAUSES: usize = 10;
 /// Failed writes halve the size of files down to this many bytes of rows, since the cause may be a slow link.
 const MIN_BUFFER_BYTES: usize = 1 << 20;
 
@@ -87,6 +91,7 @@ impl From<Error> for End {
 #[derive(Default)]
 struct Round {
     has_progress: bool,
+    pauses: usize,
     /// A failure of the topic or the registry, after which the rows are still valid.
     problem: Option<Error>,
 }
@@ -314,11 +319,12 @@ impl<'a> Session<'a> {
         round: &mut Round,
         stop: &CancellationToken,
     ) -> Result<(), End> {
-        while !stop.is_cancelled() {
+        while !stop.is_cancelled() && round.pauses < MAX_PAUSES {
             let position = self.position.partitions.get_mut(&batches.partition.partition);
             let (columns, keys) = self.sink.columns_and_keys();
             let mut intake = Intake {
                 options: &self.context.options,
+                environment: &*self.context.ports.environment,
                 buffer_bytes: self.context.buffer_bytes,
                 columns,
                 keys,
@@ -337,6 +343,10 @@ impl<'a> Session<'a> {
                 Err(Need::Stop(reason)) => {
                     round.note(stopped(reason));
                     break;
+                }
+                Err(Need::Pause) => {
+                    round.pauses += 1;
+                    self.context.ports.environment.sleep(SLICE_PAUSE).await;
                 }
                 Err(Need::Memory) => drop(self.write_largest_buffer().await?),
                 Err(Need::Commit) => self.commit(stop).await?,

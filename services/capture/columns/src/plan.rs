@@ -8,6 +8,11 @@ use serde::de::IgnoredAny;
 
 use crate::error::BadRecord;
 
+/// The work for one value grows with its size, so that a few bytes cannot take a whole default [`Budget`] again and again. The base
+/// allows for the longest names of a schema, and a byte for an empty item of a list with 1,000 columns.
+const BASE_STEPS: usize = 500_000;
+const STEPS_OF_A_BYTE: usize = 1000;
+
 /// What the values of records contain.
 #[derive(Debug, Clone)]
 pub enum Source {
@@ -86,7 +91,10 @@ impl Decoder {
                 serde_json::from_str::<IgnoredAny>(text).map_err(|error| invalid(&error))?;
                 visitor(0, Value::Text(text));
             }
-            Self::Fields(reader) => return Ok(reader.read(payload, &mut Budget::default(), visitor)?),
+            Self::Fields(reader) => {
+                let steps = (BASE_STEPS + STEPS_OF_A_BYTE * payload.len()).min(Budget::MAX_STEPS);
+                return Ok(reader.read(payload, &mut Budget::new(steps), visitor)?);
+            }
         }
         Ok(Coverage::Complete)
     }

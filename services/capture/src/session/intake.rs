@@ -4,7 +4,7 @@
 use std::ops::ControlFlow;
 
 use odradek_capture_columns::{BadRecord, Columns, Record, stored_timestamp_ms};
-use odradek_capture_iceberg::{KeyChanges, PartitionPosition, ScanState, Version};
+use odradek_capture_iceberg::{Environment, KeyChanges, PartitionPosition, ScanState, Version};
 use odradek_client::{ConsumedRecord, Fetched};
 use odradek_records::SchemaId;
 
@@ -14,6 +14,10 @@ use crate::decoder::{Decision, Decoder, MAX_LOOKUPS, Wanted};
 use crate::errors::with_quotation;
 use crate::options::{BadRecordPolicy, TableOptions};
 use crate::probe::fingerprint;
+use crate::read_quota::ReadQuota;
+
+/// A table decodes records for this long without a pause. An ordinary response takes a tenth of it.
+const SLICE_MS: i64 = 100;
 
 /// What has to happen before the next record.
 pub(super) enum Need {
@@ -25,6 +29,8 @@ pub(super) enum Need {
     Memory,
     /// The table must commit: all buffers are in use for other days or hours, or many keys have changed.
     Commit,
+    /// The other tables must get the thread.
+    Pause,
     /// The table must stop, for this reason.
     Stop(String),
 }
@@ -37,6 +43,7 @@ impl From<odradek_client::Error> for Need {
 
 pub(super) struct Intake<'a> {
     pub(super) options: &'a TableOptions,
+    pub(super) environment: &'a dyn Environment,
     pub(super) buffer_bytes: usize,
     pub(super) columns: &'a Columns,
     /// Only if the table has one row for each key.
@@ -53,7 +60,13 @@ impl Intake<'_> {
     /// Reads from the position on, which `fetched` must contain.
     pub(super) fn absorb(&mut self, fetched: &mut Fetched) -> Result<(), Need> {
         fetched.offset = self.position.next_offset;
+        let mut started_ms = None;
         let next = fetched.for_each(|record| {
+            // The slice begins with its first record, so that even a batch that is slow to decompress makes progress.
+            let now_ms = self.environment.now_ms();
+            if now_ms - *started_ms.get_or_insert(now_ms) >= SLICE_MS {
+                return Err(Need::Pause);
+            }
             self.append(fetched.partition.partition, &record)?;
             self.position.advance(fingerprint(&record), record.leader_epoch);
             self.position.keep_epochs(self.options.limits.kept_epochs);
@@ -146,7 +159,7 @@ impl Intake<'_> {
     /// After [`Need::Schema`]: adds the ids that the remaining records need.
     pub(super) fn collect_ids(&self, fetched: &mut Fetched, wanted: &mut Wanted) {
         fetched.offset = self.position.next_offset;
-        let mut is_first = true;
+        let (mut is_first, mut quota) = (true, ReadQuota::default());
         // A damaged batch is reported when the position has reached it.
         _ = fetched.for_each(|record| {
             let id = self.decoder.frame(&record).map(|frame| frame.id);
@@ -154,11 +167,7 @@ impl Intake<'_> {
             {
                 if std::mem::take(&mut is_first) { &mut wanted.first } else { &mut wanted.later }.insert(id);
             }
-            Ok::<_, Need>(if wanted.later.len() < MAX_LOOKUPS {
-                ControlFlow::Continue(())
-            } else {
-                ControlFlow::Break(())
-            })
+            Ok::<_, Need>(if wanted.later.len() < MAX_LOOKUPS { quota.spend(&record) } else { ControlFlow::Break(()) })
         });
     }
 }

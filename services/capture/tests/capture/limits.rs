@@ -66,3 +66,14 @@ async fn tables_share_one_budget_and_a_hung_table_delays_no_other() {
     sleep(Duration::from_secs(1)).await;
     assert_eq!(memory.used_bytes(), 0);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_response_that_is_slow_to_decode_is_read_in_slices_with_commits_between_them() {
+    let world = World::new(Kind::Files);
+    world.produce(0, 100, "a");
+    world.slow_down(1000);
+    let writer = world.start();
+    settle().await;
+    assert_eq!(world.offsets(0).await, Vec::from_iter(0..100));
+    assert!(writer.status().commits >= 10, "{:?}", writer.status());
+}

@@ -35,11 +35,15 @@ pub(crate) const KINDS: [Kind; 2] = [Kind::Iceberg, Kind::Files];
 struct Clock {
     start: Instant,
     draws: AtomicU64,
+    /// Each look at the clock lets this much time pass, as if the writer had computed meanwhile.
+    step_ms: AtomicU64,
+    computed_ms: AtomicU64,
 }
 
 impl Environment for Clock {
     fn now_ms(&self) -> i64 {
-        NOW_MS + self.start.elapsed().as_millis() as i64
+        let computed_ms = self.computed_ms.fetch_add(self.step_ms.load(Ordering::Relaxed), Ordering::Relaxed);
+        NOW_MS + self.start.elapsed().as_millis() as i64 + computed_ms as i64
     }
 
     fn random(&self) -> u64 {
@@ -107,12 +111,17 @@ impl World {
             store: MemoryStore::new(1),
             options: TableOptions { interval: INTERVAL, ..TableOptions::new(TopicName::new("orders").unwrap()) },
             memory: Memory::default(),
-            clock: Arc::new(Clock { start: Instant::now(), draws: AtomicU64::new(0) }),
+            clock: Arc::new(Clock { start: Instant::now(), draws: 0.into(), step_ms: 0.into(), computed_ms: 0.into() }),
         }
     }
 
     pub(crate) fn produce(&self, partition: usize, count: usize, text: &str) {
         (0..count).for_each(|_| self.topic.append(partition, NOW_MS, Some(value(1, text))));
+    }
+
+    /// Makes each record seem to take this long to decode.
+    pub(crate) fn slow_down(&self, step_ms: u64) {
+        self.clock.step_ms.store(step_ms, Ordering::Relaxed);
     }
 
     pub(crate) fn start(&self) -> Running {

@@ -196,8 +196,10 @@ pub(super) fn subject(change: &Change) -> &str {
 
 impl Environment for Link {
     fn now_ms(&self) -> i64 {
-        let world = self.world.lock();
-        world.journal.now_ms + world.processes[self.writer].skew_ms
+        let world = &mut *self.world.lock();
+        // Decoding takes time, although the simulation does not.
+        let delay_ms = if world.strikes(20) { 100 } else { 0 };
+        world.journal.now_ms + world.processes[self.writer].skew_ms + delay_ms
     }
 
     fn random(&self) -> u64 {
