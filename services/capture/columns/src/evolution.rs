@@ -23,6 +23,9 @@ pub const MAX_COLUMNS: usize = 1000;
 /// The text of the mapping, which every version of the table's metadata repeats: 250 bytes for each column.
 const MAX_MAPPING_BYTES: usize = 250 * MAX_COLUMNS;
 
+/// The names on the way to each column of a primitive type, which a file's footer repeats for every row group.
+const MAX_PATH_BYTES: usize = 250 * MAX_COLUMNS;
+
 /// The highest id from which new ids are counted. Iceberg reserves the ids near `i32::MAX`.
 const MAX_LAST_COLUMN_ID: i32 = 1 << 30;
 
@@ -132,10 +135,33 @@ impl Columns {
             format!("the table would have {count} columns, and may have {MAX_COLUMNS}")
         } else if self.mapping().len() > MAX_MAPPING_BYTES {
             format!("the names of the table's fields would take more than {MAX_MAPPING_BYTES} bytes")
+        } else if self
+            .schema()
+            .fields
+            .iter()
+            .map(|field| path_bytes(&field.field_type, field.name.len()))
+            .sum::<usize>()
+            > MAX_PATH_BYTES
+        {
+            format!("the full names of the table's nested columns would take more than {MAX_PATH_BYTES} bytes")
         } else {
             return Ok(());
         };
         Err(BadRecord(format!("with this schema, {excess}; drop unused columns, or use another topic")))
+    }
+}
+
+/// The length of the paths of all primitive columns within a type whose own path has `own` bytes.
+fn path_bytes(column_type: &Type, own: usize) -> usize {
+    match column_type {
+        Type::Primitive(_) => own,
+        Type::Nested(Nested::Struct { fields }) => {
+            fields.iter().map(|field| path_bytes(&field.field_type, own + ".".len() + field.name.len())).sum()
+        }
+        Type::Nested(Nested::List { element, .. }) => path_bytes(element, own + ".list.element".len()),
+        Type::Nested(Nested::Map { key, value, .. }) => {
+            [key, value].into_iter().map(|part| path_bytes(part, own + ".key_value.value".len())).sum()
+        }
     }
 }
 

@@ -71,17 +71,19 @@ impl Append {
     }
 }
 
-/// The file without these rows, unless it has no others.
-fn without_rows(file: &ParquetFile, rows: &[u32], columns: &Columns) -> Result<Option<ParquetFile>, Error> {
+/// The file of a buffer without the rows that later records have replaced, unless it has no others.
+fn without_replaced_rows(file: &ParquetFile, changes: &mut KeyChanges, columns: &Columns) -> Option<ParquetFile> {
+    let rows = changes.replaced_in_buffer(file.statistics.record_count);
     if rows.len() as i64 == file.statistics.record_count {
-        return Ok(None);
+        return None;
     }
-    if rows.is_empty() {
-        return Ok(Some(file.clone()));
-    }
-    merge_parquet_without(columns.schema(), columns.last_column_id(), &[(file.bytes.clone(), rows.to_vec())])
-        .map(Some)
-        .map_err(|error| ErrorKind::Unavailable.because(error.to_string()))
+    let inputs = [(file.bytes.clone(), rows.to_vec())];
+    let merged = (!rows.is_empty()).then(|| merge_parquet_without(columns.schema(), columns.last_column_id(), &inputs));
+    // A file with huge records may exceed the bounds of a merge.
+    merged.and_then(Result::ok).or_else(|| {
+        changes.keep_replaced_rows();
+        Some(file.clone())
+    })
 }
 
 impl Table {
@@ -123,8 +125,7 @@ impl Table {
     pub async fn write_file(&self, append: &mut Append, day: i32, file: &ParquetFile) -> Result<(), Error> {
         let now_ms = self.config.environment.now_ms();
         if let Some(changes) = &mut append.changes {
-            let replaced = changes.replaced_in_buffer(file.statistics.record_count);
-            if let Some(remainder) = without_rows(file, replaced, self.columns())? {
+            if let Some(remainder) = without_replaced_rows(file, changes, self.columns()) {
                 append.files.push(self.upload(None, &remainder).await?);
             }
             changes.finish_buffer();

@@ -92,6 +92,12 @@ impl KeyChanges {
         &self.replaced_in_buffer
     }
 
+    /// Lets the file contain these rows after all, so that the commit deletes them by their positions.
+    pub(crate) fn keep_replaced_rows(&mut self) {
+        let file = self.next.file;
+        self.replaced.extend(self.replaced_in_buffer.drain(..).map(|row| Place { file, row }));
+    }
+
     /// Begins a new buffer. The old one has become a file without [`Self::replaced_in_buffer`], unless no row was left.
     pub(crate) fn finish_buffer(&mut self) {
         let (omitted, Place { file, row: rows }) = (std::mem::take(&mut self.replaced_in_buffer), self.next);

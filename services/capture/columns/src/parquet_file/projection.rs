@@ -82,6 +82,19 @@ impl Projection {
         Self::new(tail, &[ids.key, ids.partition, ids.offset, ids.timestamp])
     }
 
+    /// Checks that the keys of a whole data file can be read.
+    ///
+    /// # Errors
+    /// Fails as [`Self::of_keys`] and [`Self::read_keys`] do.
+    pub fn check_keys(file: &Bytes, columns: &Columns) -> Result<(), Error> {
+        let projection = Self::of_keys(file, columns)?;
+        projection.ranges.iter().enumerate().try_for_each(|(group, ranges)| {
+            let slice = |range: &Range<u64>| file.get(range.start as usize..range.end as usize);
+            let chunks: Option<Vec<_>> = ranges.iter().map(|range| Some(file.slice_ref(slice(range)?))).collect();
+            projection.read_keys(group, chunks.ok_or_else(|| Error::file("a row group is damaged"))?, |_| Ok(()))
+        })
+    }
+
     /// Prepares [`Self::read_deletes`] for a position delete file that ends with `tail`.
     ///
     /// # Errors

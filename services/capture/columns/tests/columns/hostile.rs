@@ -93,6 +93,15 @@ fn long_names_do_not_make_the_metadata_of_the_table_grow_without_a_bound() {
 }
 
 #[test]
+fn long_names_above_many_columns_do_not_make_a_footer_too_large_to_read() {
+    let leaves = avro_record("Leaves", &(0..900).map(|index| (format!("f{index}"), json!("int"))).collect());
+    let nested = (0..5)
+        .fold(leaves, |inner, level| avro_record(&format!("T{level}"), &Value::from_iter([("a".repeat(100), inner)])));
+    let error = Table::new().columns.plan(&source(Format::Avro, &nested.to_string())).unwrap_err();
+    assert!(error.0.contains("full names"), "{error}");
+}
+
+#[test]
 fn a_huge_decimal_makes_a_bad_record() {
     let decimal = |scale| json!({"type": "bytes", "logicalType": "decimal", "precision": u32::MAX, "scale": scale});
     for (scale, bytes) in [(0, 100_000), (u32::MAX, 1)] {

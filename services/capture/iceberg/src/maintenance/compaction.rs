@@ -3,7 +3,7 @@
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
-use odradek_capture_columns::merge_parquet_without;
+use odradek_capture_columns::{Projection, merge_parquet_without};
 use tracing::warn;
 
 use super::rewrite::{MAX_MERGED_BYTES, MAX_MERGED_FILES, SIZE_CLASSES, commit};
@@ -75,7 +75,10 @@ async fn merge(table: &Table, files: &[&IndexedFile]) -> Result<Option<DataFile>
         let omitted = if table.planted.has(PlantedBug::MergeKeepsDeletedRows) { Vec::new() } else { deleted.clone() };
         inputs.push((content, omitted));
     }
-    match merge_parquet_without(metadata.schema(), metadata.last_column_id, &inputs) {
+    // A table with a file that exceeds the bounds of the index could never be opened again.
+    let merged = merge_parquet_without(metadata.schema(), metadata.last_column_id, &inputs)
+        .and_then(|merged| Projection::check_keys(&merged.bytes, table.columns()).map(|()| merged));
+    match merged {
         Ok(merged) => table.upload(None, &merged).await.map(Some),
         Err(error) => {
             warn!(table = table.config.name, %error, "cannot merge data files; leaving them as they are");
