@@ -19,6 +19,9 @@ use crate::read_quota::ReadQuota;
 /// A table decodes records for this long without a pause. An ordinary response takes a tenth of it.
 const SLICE_MS: i64 = 100;
 
+/// The headers that a row keeps. An empty one takes two bytes in a record, and about a hundred while it becomes a row.
+const MAX_HEADERS: usize = 10_000;
+
 /// What has to happen before the next record.
 pub(super) enum Need {
     /// Its schema must be looked up.
@@ -89,7 +92,8 @@ impl Intake<'_> {
         if has_many_keys || self.buffers.lacks_buffer(period, self.options.limits.open_buffers) {
             return Err(Need::Commit);
         }
-        let headers: Vec<_> = record.headers.iter().map(|header| (header.key, header.value)).collect();
+        let mut remaining = record.headers.iter().map(|header| (header.key, header.value));
+        let headers: Vec<_> = remaining.by_ref().take(MAX_HEADERS).collect();
         let row = Record {
             partition,
             offset: record.offset,
@@ -103,7 +107,11 @@ impl Intake<'_> {
             },
             value: record.value,
         };
-        let decision = if self.keys.is_some() && record.key.is_none() {
+        let decision = if remaining.next().is_some() {
+            Decision::Bad(BadRecord(format!(
+                "the record has more than {MAX_HEADERS} headers; a row keeps only that many"
+            )))
+        } else if self.keys.is_some() && record.key.is_none() {
             Decision::Bad(BadRecord("the record has no key".to_owned()))
         } else {
             self.decoder.decide(partition, record, self.columns)

@@ -90,3 +90,13 @@ async fn unknown_ids_are_looked_up_slowly_and_each_only_for_the_first_of_its_rec
     settle().await;
     assert_eq!((writer.status().bad_records, world.registry.0.lock().lookups), (600, 2 * 300));
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_record_with_too_many_headers_is_bad() {
+    let world = World::new(Kind::Iceberg);
+    world.produce(0, 2, "a");
+    world.topic.change(0, |log| (log.entries[0].headers, log.entries[1].headers) = (10_000, 10_001));
+    let _writer = world.start();
+    settle().await;
+    assert_eq!(errors(&world).await, [(0, false), (1, true)]);
+}

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use odradek_capture::{BoxFuture, Error, ErrorKind, Fetch, Lookup, PartitionRead, SchemaLookup, Source, Topic};
 use odradek_model::{TopicId, TopicName, TopicPartition};
-use odradek_records::{BatchBuilder, BatchOptions, SchemaId};
+use odradek_records::{BatchBuilder, BatchOptions, RecordHeader, SchemaId};
 use odradek_registry_formats::{Budget, Format, Schema};
 use odradek_wire::messages::PartitionData;
 use parking_lot::Mutex;
@@ -20,6 +20,8 @@ const RESPONSE_BATCHES: usize = 200;
 pub(crate) struct Entry {
     pub(crate) epoch: i32,
     pub(crate) timestamp: i64,
+    /// The number of its headers, which are empty.
+    pub(crate) headers: usize,
     /// A record with a key and without a value is a tombstone.
     pub(crate) key: Option<String>,
     /// `None` for the marker of a transaction.
@@ -57,7 +59,8 @@ impl Log {
             let (partition_leader_epoch, control) = (entry.epoch, entry.key.is_none() && entry.value.is_none());
             let options = BatchOptions { base_offset, partition_leader_epoch, control, ..BatchOptions::default() };
             let mut batch = BatchBuilder::new(options);
-            batch.append(entry.timestamp, entry.key.as_ref().map(String::as_bytes), entry.value.as_deref(), &[]);
+            let headers = vec![RecordHeader { key: b"", value: None }; entry.headers];
+            batch.append(entry.timestamp, entry.key.as_ref().map(String::as_bytes), entry.value.as_deref(), &headers);
             bytes.extend(batch.build());
         }
         let data = PartitionData { records: Some(Bytes::from(bytes).into()), ..PartitionData::default() };
@@ -89,12 +92,14 @@ impl TestTopic {
     }
 
     pub(crate) fn append(&self, partition: usize, timestamp: i64, value: Option<Vec<u8>>) {
-        self.change(partition, |log| log.entries.push(Entry { epoch: log.epoch, timestamp, key: None, value }));
+        self.change(partition, |log| {
+            log.entries.push(Entry { epoch: log.epoch, timestamp, headers: 0, key: None, value });
+        });
     }
 
     pub(crate) fn append_keyed(&self, partition: usize, timestamp: i64, key: &str, value: Option<Vec<u8>>) {
         let key = Some(key.to_owned());
-        self.change(partition, |log| log.entries.push(Entry { epoch: log.epoch, timestamp, key, value }));
+        self.change(partition, |log| log.entries.push(Entry { epoch: log.epoch, timestamp, headers: 0, key, value }));
     }
 }
 
