@@ -90,6 +90,9 @@ pub(crate) struct Arguments {
     /// Id, alias or ARN of the KMS key with which S3 encrypts the objects.
     #[arg(long, value_name = "KEY")]
     pub(super) kms_key_id: Option<String>,
+    /// URL of an HTTP proxy for requests to the bucket, in place of `HTTPS_PROXY` and `HTTP_PROXY`.
+    #[arg(long, value_name = "URL")]
+    pub(super) proxy: Option<String>,
     #[command(flatten, next_help_heading = CATALOG)]
     pub(super) catalog: CatalogOptions,
     /// The consumer group whose offsets show the lag. Each capture of a topic needs its own.
@@ -98,9 +101,15 @@ pub(crate) struct Arguments {
     /// Address and port for /status, which describes each table in JSON; off by default.
     #[arg(long, value_name = "ADDR", help_heading = STATUS)]
     pub(super) listen: Option<SocketAddr>,
-    /// Serve /status to other machines. It has no login, and the reason of a bad record may quote a part of it.
+    /// Serve /status to other machines without a token. The reason of a bad record may quote a part of it.
     #[arg(long, requires = "listen", help_heading = STATUS)]
     pub(super) allow_anonymous: bool,
+    /// File with a bearer token that /status requires.
+    #[arg(long, value_name = "FILE", requires = "listen", conflicts_with = "allow_anonymous", help_heading = STATUS)]
+    pub(super) status_token_file: Option<PathBuf>,
+    /// Do not exit if a check at the start fails or all tables have stopped, but report it in /status, and retry.
+    #[arg(long, help_heading = STATUS)]
+    pub(super) keep_running: bool,
     /// Address and port for /metrics, /livez and /readyz.
     #[arg(long, value_name = "ADDR", help_heading = STATUS)]
     pub(super) metrics_listen: Option<SocketAddr>,

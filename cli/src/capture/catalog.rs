@@ -50,7 +50,7 @@ pub(super) fn config(options: &CatalogOptions) -> Result<Option<RestConfig>> {
     }))
 }
 
-fn read_secret(path: &Path) -> Result<String> {
+pub(super) fn read_secret(path: &Path) -> Result<String> {
     Ok(String::from_utf8_lossy(&Files::default().read(path)?).trim().to_owned())
 }
 

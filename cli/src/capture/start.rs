@@ -7,11 +7,11 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::Duration;
 
-use anyhow::{Context as _, Result, anyhow};
+use anyhow::{Context as _, Result, anyhow, ensure};
 use odradek_assembly::open_store;
 use odradek_capture::{
     BadRecordPolicy, Capture, FileFormat, Maintenance, Mode, Options, Output, Restart, RestartFrom, Resume, State,
-    Status, Storage, TableOptions, ValueFormat, topic_directory,
+    Status, Storage, Supervision, TableOptions, ValueFormat, topic_directory,
 };
 use odradek_client::ClientConfig;
 use odradek_objects::{StoreConfig, StoreUrl};
@@ -120,8 +120,9 @@ fn create_directory(url: &StoreUrl) -> Result<()> {
 fn bind(arguments: &Arguments) -> Result<Endpoints> {
     let sockets = arguments.listen.map(|address| service::bind(address, "--listen")).transpose()?;
     let metrics = arguments.metrics_listen.map(|address| service::bind(address, "--metrics-listen")).transpose()?;
-    if arguments.listen.is_some_and(|address| !address.ip().is_loopback()) && !arguments.allow_anonymous {
-        let problem = "/status has no login; listen on 127.0.0.1, or accept that with --allow-anonymous";
+    let may_be_shared = arguments.allow_anonymous || arguments.status_token_file.is_some();
+    if arguments.listen.is_some_and(|address| !address.ip().is_loopback()) && !may_be_shared {
+        let problem = "/status has no login; listen on 127.0.0.1, pass --status-token-file, or accept that with --allow-anonymous";
         return Err(UsageError(problem.to_owned()).into());
     }
     for (socket, pages) in [(&sockets, "the status"), (&metrics, "probes and metrics")] {
@@ -137,19 +138,26 @@ async fn start(arguments: &Arguments) -> Result<(Server, Vec<Status>)> {
     let storage = open_storage(StoreConfig {
         checksum: arguments.checksum,
         kms_key_id: arguments.kms_key_id.clone(),
+        proxy: arguments.proxy.clone(),
         credentials_directory: arguments.credentials_dir.clone(),
         ..arguments.store.config()
     })?;
-    // This waits for brokers that are still starting, and its errors name the options to check.
-    drop(arguments.connection.connect().await?);
+    let status_token = arguments.status_token_file.as_deref().map(catalog::read_secret).transpose()?;
+    ensure!(status_token.as_ref().is_none_or(|token| !token.is_empty()), "--status-token-file: the file is empty");
+    if !arguments.keep_running {
+        // This waits for brokers that are still starting, and its errors name the options to check.
+        drop(arguments.connection.connect().await?);
+    }
     let (cluster, registry) =
         (arguments.connection.watch_config()?, arguments.registry.watch(&arguments.connection).await?);
     let (url, group) = (storage.url.clone(), arguments.group.clone());
     let capture = Capture::new(Options { cluster, registry, storage, output, tables, group })
         .map_err(|error| UsageError(error.message))?;
-    capture.check_services().await?;
+    if !arguments.keep_running {
+        capture.check_services().await?;
+    }
     create_directory(&url)?;
-    Ok(capture.start(endpoints).await?)
+    Ok(capture.start(endpoints, Supervision { retries_checks: arguments.keep_running, status_token }).await?)
 }
 
 pub(crate) async fn run(arguments: &Arguments) -> Result<ExitCode> {
@@ -162,7 +170,7 @@ pub(crate) async fn run(arguments: &Arguments) -> Result<ExitCode> {
     let outcome = tokio::select! {
         _ = stop.requested() => Ok(ExitCode::SUCCESS),
         () = server.failed() => Err(anyhow!("the capture has stopped, for the reason above")),
-        reason = all_stopped(&tables) => Err(anyhow!(reason)),
+        reason = all_stopped(&tables), if !arguments.keep_running => Err(anyhow!(reason)),
     };
     server.stop().await;
     outcome
@@ -203,5 +211,5 @@ pub(crate) async fn start_local(
         group: DEFAULT_GROUP.to_owned(),
     })?;
     capture.create_tables().await?;
-    Ok((capture.start(Endpoints::plain(Vec::new())).await?.0, paths))
+    Ok((capture.start(Endpoints::plain(Vec::new()), Supervision::default()).await?.0, paths))
 }

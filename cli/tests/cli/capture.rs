@@ -192,6 +192,37 @@ fn wrong_settings_stop_the_capture_before_it_writes_anything() -> Result<()> {
 }
 
 #[test]
+fn a_supervised_capture_reports_failed_checks_only_to_the_holder_of_its_token() -> Result<()> {
+    let (dev, folder, [port]) = (Dev::start(&SMALL_CLUSTER), TestFolder::create()?, ports::free()?);
+    dev.ok_with(&["produce", "logs", "--create"], b"not JSON\n");
+    dev.ok(&["topic", "create", "orders"]);
+    let token = folder.path().join("token");
+    fs::write(&token, "open-sesame\n")?;
+    let mut capture = Capture::spawn(&[
+        "logs:json",
+        "orders",
+        "--keep-running",
+        "--on-bad-record=stop",
+        &format!("--bootstrap-server={}", dev.bootstrap()),
+        &format!("--registry=http://127.0.0.1:{port}"),
+        &format!("--storage={}/lake", folder.path().display()),
+        &format!("--status-token-file={}", token.display()),
+    ])?;
+    let address = capture.api.0.to_string();
+    let get = |headers: &[&str]| http::read(http::send(&address, TIMEOUT, "GET /status", headers, "")?);
+    capture.process.eventually(TIMEOUT, || {
+        let tables = get(&["Authorization: Bearer open-sesame"])?.json()["tables"].take();
+        ensure!(tables[0]["state"] == "Stopped" && tables[1]["state"] == "Waiting", "{tables:#}");
+        assert_has(tables[1]["reason"].as_str().unwrap(), "schema registry is not available");
+        Ok(())
+    })?;
+    for headers in [&[][..], &["Authorization: Bearer open"], &["Authorization: Bearer open-sesamE"]] {
+        assert_eq!(get(headers)?.status, 401);
+    }
+    Ok(())
+}
+
+#[test]
 fn an_id_is_unknown_only_if_the_registry_itself_says_so() -> Result<()> {
     let (dev, folder) = (Dev::start(&SMALL_CLUSTER), TestFolder::create()?);
     let mut registry = odradek_harness::RegistryProcess::start(&["-b", dev.bootstrap(), "--topic=own", "--group=own"])?;

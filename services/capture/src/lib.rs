@@ -42,6 +42,6 @@ pub use options::{
 };
 pub use planted::PlantedBug;
 pub use ports::{Cursor, Fetch, Lookup, PartitionRead, Ports, SchemaLookup, Source, Topic};
-pub use service::{Capture, Options, Output};
+pub use service::{Capture, Options, Output, Supervision};
 pub use status::{Progress, State, Status, TableStatus};
 pub use writer::Writer;

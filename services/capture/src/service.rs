@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::Router;
-use axum::http::{HeaderMap, header};
+use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::{IntoResponse as _, Response};
 use axum::routing::get;
 use odradek_admin::table_report::{TableFormat, TableReport};
@@ -42,6 +42,9 @@ const THREADS: std::ops::RangeInclusive<usize> = 2..=4;
 const MAX_CONNECTIONS: usize = 64;
 /// The time for the last commits. Kubernetes kills a pod after 30 s.
 const STOP_TIMEOUT: Duration = Duration::from_secs(20);
+
+/// The pause before a failed check is repeated. It keeps a wrong password from locking its account.
+const CHECK_PAUSE: Duration = Duration::from_secs(10);
 
 /// What a capture writes.
 pub enum Output {
@@ -83,6 +86,15 @@ pub struct Options {
     pub tables: Vec<TableOptions>,
     /// The consumer group that shows the lag and the reports. Its offsets have no effect on the tables.
     pub group: String,
+}
+
+/// How a capture behaves under a supervisor that reads its status, such as the operator.
+#[derive(Default)]
+pub struct Supervision {
+    /// Whether a failed check of the store or the registry is repeated, and meanwhile shows in the status of the tables.
+    pub retries_checks: bool,
+    /// The bearer token that `GET /status` requires.
+    pub status_token: Option<String>,
 }
 
 /// A capture that has not started yet.
@@ -189,9 +201,12 @@ impl Capture {
     ///
     /// # Errors
     /// Fails if the store cannot be written, if it ignores conditional writes although exactly-once depends on them, or if no
-    /// thread can be started.
-    pub async fn start(self, endpoints: Endpoints) -> Result<(Server, Vec<Status>), Error> {
-        self.check_store().await?;
+    /// thread can be started. With [`Supervision::retries_checks`], only the last of these is an error.
+    pub async fn start(self, endpoints: Endpoints, supervision: Supervision) -> Result<(Server, Vec<Status>), Error> {
+        let Supervision { retries_checks, status_token } = supervision;
+        if !retries_checks {
+            self.check_store().await?;
+        }
         let memory = Memory::default();
         let writer = |table: &TableOptions| {
             let (source, schemas) = (Box::new(self.source(table)), Box::new(self.lookup(table)));
@@ -206,12 +221,13 @@ impl Capture {
             Settings { name: "capture", threads, max_connections: MAX_CONNECTIONS, stop_timeout: STOP_TIMEOUT };
         let (guard, shown, probed) = (Guard::new(&endpoints, Vec::new()), tables.clone(), tables.clone());
         let metrics = metrics::registry(tables.clone(), memory);
-        let reporter =
-            Reporter::new(self.cluster, self.group, self.report, self.tables.into_iter().zip(tables.clone()));
+        let reported = self.tables.iter().cloned().zip(tables.clone());
+        let reporter = Reporter::new(self.cluster.clone(), self.group.clone(), self.report.clone(), reported);
         let server = Server::start(settings, endpoints, move |stop| {
-            let tasks: JoinSet<()> = writers.into_iter().map(|writer| supervise(writer, stop.clone())).collect();
-            let ended = tokio::spawn(reporter.run(async move { drop(tasks.join_all().await) }));
-            let status = move |headers: HeaderMap| std::future::ready(show_status(&guard, &headers, &shown));
+            let ended = tokio::spawn(reporter.run(self.run(writers, retries_checks, stop)));
+            let status = move |headers: HeaderMap| {
+                std::future::ready(show_status(&guard, status_token.as_deref(), &headers, &shown))
+            };
             Service {
                 readiness: Box::new(move || readiness(&probed)),
                 metrics,
@@ -221,6 +237,43 @@ impl Capture {
         });
         Ok((server.map_err(|error: StartError| stopped(error.to_string()))?, tables))
     }
+
+    async fn run(self, writers: Vec<Writer>, has_checks: bool, stop: CancellationToken) {
+        let (mut tasks, statuses) = (JoinSet::new(), writers.iter().map(Writer::status).collect::<Vec<_>>());
+        if has_checks && !until_passed(|| self.check_store(), &statuses, &stop).await {
+            return;
+        }
+        for (writer, table) in writers.into_iter().zip(&self.tables) {
+            let lookup = (has_checks && table.value == ValueFormat::Registry).then(|| self.lookup(table));
+            let stop = stop.clone();
+            tasks.spawn(async move {
+                // Otherwise a table would seem to work until its topic gets a record.
+                if let Some(lookup) = &lookup
+                    && !until_passed(|| lookup.probe(), &[writer.status()], &stop).await
+                {
+                    return;
+                }
+                supervise(writer, stop).await;
+            });
+        }
+        tasks.join_all().await;
+    }
+}
+
+/// Repeats a check, and reports its failures as the problem of these tables. Returns false if the stop comes first.
+async fn until_passed<F>(check: impl Fn() -> F, tables: &[Status], stop: &CancellationToken) -> bool
+where
+    F: Future<Output = Result<(), Error>>,
+{
+    let repeated = async move {
+        while let Err(error) = check().await {
+            for table in tables {
+                table.set_problem(Some(&error));
+            }
+            tokio::time::sleep(CHECK_PAUSE).await;
+        }
+    };
+    stop.run_until_cancelled(repeated).await.is_some()
 }
 
 /// A panic stops only its own table, and shows in the status.
@@ -233,7 +286,18 @@ async fn supervise(writer: Writer, stop: CancellationToken) {
     }
 }
 
-fn show_status(guard: &Guard, headers: &HeaderMap, tables: &[Status]) -> Response {
+/// The time of the comparison does not depend on where the tokens differ.
+fn has_token(headers: &HeaderMap, token: &str) -> bool {
+    let given = headers.get(header::AUTHORIZATION).and_then(|value| value.as_bytes().strip_prefix(b"Bearer "));
+    let difference = |given: &[u8]| given.iter().zip(token.as_bytes()).fold(0, |all, (one, other)| all | (one ^ other));
+    given.is_some_and(|given| given.len() == token.len() && difference(given) == 0)
+}
+
+fn show_status(guard: &Guard, token: Option<&str>, headers: &HeaderMap, tables: &[Status]) -> Response {
+    if token.is_some_and(|token| !has_token(headers, token)) {
+        return (StatusCode::UNAUTHORIZED, [(header::WWW_AUTHENTICATE, "Bearer")], "send the status token\n")
+            .into_response();
+    }
     if let Err(refusal) = guard.admit_anonymous(headers) {
         return (refusal.status, "use localhost, and send the request from a program or the address bar\n")
             .into_response();

@@ -9,7 +9,7 @@ use std::net::{Ipv4Addr, SocketAddr};
 
 /// The address of a capture's `/status`.
 #[derive(Clone, Copy, Debug)]
-pub struct CaptureApi(SocketAddr);
+pub struct CaptureApi(pub SocketAddr);
 
 impl CaptureApi {
     /// An array with the status of each table, in the order of the command's topics.
