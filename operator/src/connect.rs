@@ -4,15 +4,12 @@
 //! This reconciler never calls a worker, so an unresponsive worker cannot delay it. When a Connect is deleted,
 //! garbage collection deletes its objects, but the topics with its settings and offsets remain.
 
-use std::fmt::Debug;
 use std::time::Duration;
 
-use k8s_openapi::NamespaceResourceScope;
 use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::core::v1::{Pod, Secret};
-use kube::api::{Api, ListParams, PostParams};
+use kube::api::{ListParams, PostParams};
 use kube::runtime::controller::Action;
-use kube::runtime::events::EventType;
 use kube::{Resource, ResourceExt};
 use odradek_crds::{Cluster, Connect, User, names};
 use odradek_plan::connect::revision::{MountedSecrets, REVISION_ANNOTATION, Revision, given_secrets};
@@ -21,18 +18,16 @@ use odradek_plan::connect::status::{self, Outcome};
 use odradek_plan::connect::validate::{self, cluster_key};
 use odradek_plan::connect::{account, build, certificates, listener_change, pause};
 use odradek_plan::failure::{PhaseFailure, WRITE_CONFLICT};
-use odradek_plan::ownership::{OwnershipError, check_owner};
+use odradek_plan::ownership::OwnershipError;
 use odradek_plan::{OPERATOR, summary};
-use serde::Serialize;
-use serde::de::DeserializeOwned;
 
 use crate::api_client::measure;
-use crate::apply::{ApplyOutcome, apply, phase_failure};
 use crate::backoff::CONFLICT_RETRY;
 use crate::calls::{CallError, with_timeout};
 use crate::cluster::deletion::delete;
-use crate::connect_workers::{Reader, explain_budget};
+use crate::connect_workers::explain_budget;
 use crate::context::Context;
+use crate::owned_objects::{OwnedObjects, failed};
 use crate::planted::PlantedBug;
 use crate::random;
 use crate::reconcile_error::ReconcileError;
@@ -67,7 +62,9 @@ pub async fn reconcile(
     let is_current =
         |live: &Connect| live.metadata.deletion_timestamp.is_none() && cluster_key(live) == cluster_key(cached);
     let Some(connect) = &live.filter(is_current) else { return Ok(Action::await_change()) };
-    let reconciler = Reconciler { connect, context, reader };
+    let objects =
+        OwnedObjects { context, owner: connect.object_ref(&()), ownership: build::ownership(connect), reader };
+    let reconciler = Reconciler { connect, context, objects };
     let fetched = Box::pin(reconciler.fetch_workers()).await.or_else(|error| explain_budget(error).map(Err))?;
     let (outcome, workers) = match fetched {
         Ok(mut workers) => {
@@ -95,19 +92,19 @@ pub async fn reconcile(
 struct Reconciler<'a> {
     connect: &'a Connect,
     context: &'a Context,
-    reader: Reader,
+    objects: OwnedObjects<'a>,
 }
 
 impl Reconciler<'_> {
     /// The inner result says whether the recorded revision fits into the budget. A tenant can edit that annotation.
     async fn fetch_workers(&self) -> Result<Result<Box<Workers>, PhaseFailure>, CallError> {
         let name = self.connect.name_any();
-        let stateful_set: Option<StatefulSet> = self.get(&names::connect(&name)).await?;
+        let stateful_set: Option<StatefulSet> = self.objects.reader.get(&names::connect(&name)).await?;
         let params = ListParams::default().labels(&format!("{}={name}", names::CONNECT_LABEL)).limit(MAX_PODS);
-        let pods = self.reader.list::<Pod>(&params).await?;
+        let pods = self.objects.reader.list::<Pod>(&params).await?;
         let recorded = stateful_set.as_ref().and_then(|live| live.annotations().get(REVISION_ANNOTATION));
         let memory = recorded.map_or(0, |json| REVISION_WEIGHT * measure(json.as_bytes()).memory_as_structs());
-        Ok(self.reader.reserve(memory).map(|()| Box::new(Workers::new(self.connect, stateful_set, pods.items))))
+        Ok(self.objects.reader.reserve(memory).map(|()| Box::new(Workers::new(self.connect, stateful_set, pods.items))))
     }
 
     /// Stops at an object of another owner: later objects refer to earlier ones by name.
@@ -117,17 +114,17 @@ impl Reconciler<'_> {
             if workers.stateful_set.is_some() {
                 self.write_certificates().await?;
             }
-            let user: Option<User> = self.get(&names::connect(&connect.name_any())).await.map_err(failed)?;
+            let user: Option<User> = self.objects.get(&names::connect(&connect.name_any())).await?;
             return Ok(Outcome::Paused(pause::ready(connect, cluster, user.as_ref(), workers)));
         }
         let rest = self.write_certificates().await?;
-        self.write(&build::service(connect)).await?;
-        self.write(&build::service_account(connect)).await?;
+        self.objects.write(&build::service(connect)).await?;
+        self.objects.write(&build::service_account(connect)).await?;
         if !settings.omitted.network_policies {
-            self.write(&build::policy(connect, &settings.namespace)).await?;
+            self.objects.write(&build::policy(connect, &settings.namespace)).await?;
         }
         if !settings.omitted.disruption_budgets {
-            self.write(&build::budget(connect)).await?;
+            self.objects.write(&build::budget(connect)).await?;
         }
         let wanted = Box::pin(self.prepare_revision(cluster, &rest, workers)).await;
         Box::pin(self.roll_out(wanted.as_deref(), workers)).await?;
@@ -137,7 +134,8 @@ impl Reconciler<'_> {
                 // A StatefulSet reports the refusal of its pods only in events.
                 Box::pin(self.create_pod(&wanted.canary(connect), true)).await?;
             } else if !wanted.has_user && workers.is_settled(connect.spec.replicas) {
-                self.delete_user().await.map_err(failed)?;
+                // It belongs to a former listener.
+                self.objects.delete::<User>(&names::connect(&connect.name_any())).await?;
             }
         }
         Ok(Outcome::Applied(wanted))
@@ -145,14 +143,14 @@ impl Reconciler<'_> {
 
     async fn write_certificates(&self) -> Result<Secret, PhaseFailure> {
         let name = names::connect_rest_secret(&self.connect.name_any());
-        let present: Option<Secret> = self.get(&name).await.map_err(failed)?;
-        let own = present.as_ref().filter(|live| check_owner(*live, &build::ownership(self.connect)).is_ok());
+        let present: Option<Secret> = self.objects.get(&name).await?;
+        let own = present.as_ref().filter(|live| self.objects.is_own(*live));
         let desired = certificates::secret(self.connect, own, &random::bytes(), Context::now().0).map_err(|error| {
             let message =
                 format!("Secret {name}: {error}; delete the Secret to make the workers restart with new certificates");
             PhaseFailure { reason: "InvalidCertificate", message, stalled: true }
         })?;
-        self.write_over(&desired, present.as_ref()).await
+        self.objects.write_over(&desired, present.as_ref()).await
     }
 
     /// Validates the spec, writes the User, and reads the Secrets.
@@ -168,7 +166,7 @@ impl Reconciler<'_> {
         let present = present.as_ref();
         let mut valid =
             validate::validate(connect, cluster, &siblings, present.map(|present| present.listener.as_str()))?;
-        let live: Option<User> = self.get(&names::connect(&connect.name_any())).await.map_err(failed)?;
+        let live: Option<User> = self.objects.get(&names::connect(&connect.name_any())).await?;
         if let Some((cluster, live)) = cluster.zip(live.as_ref()) {
             listener_change::keep_former_listener(&mut valid, connect, cluster, live, workers)?;
         }
@@ -180,12 +178,12 @@ impl Reconciler<'_> {
         }
         // Before `spec.secrets`, so that a missing Secret does not delay the removal of a permission.
         let user = match &valid.user {
-            Some(desired) => Some(self.write_over(desired, live.as_ref()).await?),
+            Some(desired) => Some(self.objects.write_over(desired, live.as_ref()).await?),
             None => None,
         };
         let mut listed = Vec::new();
         for (index, name) in given_secrets(connect).iter().enumerate() {
-            match self.get(name).await.map_err(failed)? {
+            match self.objects.get(name).await? {
                 Some(secret) => listed.push(secret),
                 None if index < connect.spec.secrets.len() => return Err(validate::missing_secret(index, name)),
                 // That of a variable may be optional. Otherwise the kubelet reports it.
@@ -194,7 +192,7 @@ impl Reconciler<'_> {
         }
         let mut of_user = None;
         if let Some(user) = &user {
-            of_user = self.get(&user.name_any()).await.map_err(failed)?;
+            of_user = self.objects.get(&user.name_any()).await?;
             account::check(user, of_user.as_ref(), valid.former_listener.as_ref().unwrap_or(&valid.listener))?;
             Box::pin(create_for_workers(connect, cluster, self.context)).await?;
         }
@@ -209,14 +207,14 @@ impl Reconciler<'_> {
     ) -> Result<(), PhaseFailure> {
         let step = rollout::step(self.connect, wanted, workers);
         let Some(desired) = &step.stateful_set else { return Ok(()) };
-        let live = self.write_over(desired, workers.stateful_set.as_ref()).await?;
+        let live = self.objects.write_over(desired, workers.stateful_set.as_ref()).await?;
         for pod in step.obsolete {
-            delete(&self.api::<Pod>(), &pod.metadata).await.map_err(failed)?;
-            self.publish("Deleted", pod).await;
+            delete(&self.objects.api::<Pod>(), &pod.metadata).await.map_err(failed)?;
+            self.objects.publish("Deleted", pod).await;
         }
         if let Some(canary) = &step.canary {
             self.create_pod(canary, false).await?;
-            self.publish("Created", canary).await;
+            self.objects.publish("Created", canary).await;
         }
         workers.stateful_set = Some(live);
         Ok(())
@@ -224,7 +222,7 @@ impl Reconciler<'_> {
 
     async fn create_pod(&self, pod: &Pod, dry_run: bool) -> Result<(), PhaseFailure> {
         let params = PostParams { dry_run, field_manager: Some(OPERATOR.into()) };
-        let Err(error) = with_timeout("create a worker's pod", self.api().create(&params, pod)).await else {
+        let Err(error) = with_timeout("create a worker's pod", self.objects.api().create(&params, pod)).await else {
             return Ok(());
         };
         match error.code() {
@@ -237,59 +235,4 @@ impl Reconciler<'_> {
             _ => Err(failed(error)),
         }
     }
-
-    /// Deletes the User of a former listener.
-    async fn delete_user(&self) -> Result<(), CallError> {
-        let live: Option<User> = self.get(&names::connect(&self.connect.name_any())).await?;
-        if let Some(live) = live.filter(|live| check_owner(live, &build::ownership(self.connect)).is_ok()) {
-            delete(&self.api::<User>(), &live.metadata).await?;
-            self.publish("Deleted", &live).await;
-        }
-        Ok(())
-    }
-
-    async fn write<K: Object>(&self, desired: &K) -> Result<K, PhaseFailure> {
-        let present = self.get(&desired.name_any()).await.map_err(failed)?;
-        self.write_over(desired, present.as_ref()).await
-    }
-
-    async fn write_over<K: Object>(&self, desired: &K, present: Option<&K>) -> Result<K, PhaseFailure> {
-        let applied = Box::pin(apply(&self.context.client, desired, &build::ownership(self.connect), present)).await;
-        let (outcome, live) = applied.map_err(|error| phase_failure(&error))?;
-        match outcome {
-            ApplyOutcome::Created => self.publish("Created", &live).await,
-            ApplyOutcome::Updated => self.publish("Updated", &live).await,
-            ApplyOutcome::Unchanged => {}
-        }
-        Ok(live)
-    }
-
-    async fn publish<K: Object>(&self, reason: &str, object: &K) {
-        let (about, related) = (self.connect.object_ref(&()), Some(object.object_ref(&())));
-        let note = format!("{} {} {}", reason.to_lowercase(), K::kind(&()), object.name_any());
-        self.context.publish_event(&about, related, EventType::Normal, reason, "Reconcile", note).await;
-    }
-
-    async fn get<K: Object>(&self, name: &str) -> Result<Option<K>, CallError> {
-        self.reader.get(name).await
-    }
-
-    fn api<K: Object>(&self) -> Api<K> {
-        Api::namespaced(self.context.client.clone(), &self.connect.namespace().unwrap_or_default())
-    }
-}
-
-/// An object in the namespace of a Connect.
-trait Object:
-    Resource<DynamicType = (), Scope = NamespaceResourceScope> + Clone + Debug + Serialize + DeserializeOwned
-{
-}
-
-impl<K> Object for K where
-    K: Resource<DynamicType = (), Scope = NamespaceResourceScope> + Clone + Debug + Serialize + DeserializeOwned
-{
-}
-
-fn failed(error: CallError) -> PhaseFailure {
-    explain_budget(error).unwrap_or_else(|error| phase_failure(&error.into()))
 }

@@ -27,6 +27,7 @@ pub mod live_cluster;
 mod managed;
 pub mod metrics;
 pub mod options;
+mod owned_objects;
 pub mod planted;
 mod random;
 pub mod reconcile_error;

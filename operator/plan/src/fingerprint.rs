@@ -2,6 +2,7 @@
 //! A hash of JSON values that is stable across releases. Not cryptographic.
 
 use serde_json::Value;
+use sha2::{Digest, Sha256};
 
 /// The 64-bit FNV-1a hash of the value with sorted keys, as 16 hexadecimal digits.
 pub fn of(value: &Value) -> String {
@@ -13,6 +14,11 @@ pub fn of(value: &Value) -> String {
         }
     });
     format!("{hash:016x}")
+}
+
+/// A hash that does not help to guess a password in the value, as long as the salt is secret.
+pub(crate) fn salted(salt: &str, value: &Value) -> String {
+    of(&Sha256::digest(format!("{salt}{}", of(value))).to_vec().into())
 }
 
 fn write(value: &Value, out: &mut impl FnMut(&[u8])) {

@@ -6,12 +6,13 @@
 //! `odradek dev --file` and `odradek convert` use the same code without Kubernetes. The crate must not depend on a
 //! Kubernetes client, which takes minutes to compile. Only [`kafka`], the client that talks to the brokers, does I/O.
 //!
-//! There is a module for each kind of resource: `Cluster`, `Topic`, `Group`, `User`, `Team`, `Connect` and `Connector`.
-//! Start reading at `topic` for a small example, and then read `cluster`.
+//! There is a module for each kind of resource: `Cluster`, `Topic`, `Group`, `User`, `Team`, `Connect`, `Connector`
+//! and `Capture`. Start reading at `topic` for a small example, and then read `cluster`.
 
 pub mod audit;
 pub mod balancing;
 pub mod certificates;
+mod client_pod;
 pub mod cluster;
 pub mod conditions;
 mod confirmation;

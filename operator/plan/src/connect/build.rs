@@ -6,11 +6,12 @@ use std::collections::BTreeMap;
 use k8s_openapi::api::core::v1::{Service, ServiceAccount, ServiceSpec};
 use k8s_openapi::api::networking::v1::NetworkPolicy;
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, OwnerReference};
-use kube_core::{Resource, ResourceExt};
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
+use kube_core::ResourceExt;
 use odradek_crds::{Connect, names};
 
 use crate::OPERATOR;
+use crate::client_pod::owner;
 use crate::cluster::build::{access, disruption_budget, network_policy, services};
 use crate::ownership::Ownership;
 
@@ -20,12 +21,6 @@ pub(super) const COMPONENT_LABEL: &str = "app.kubernetes.io/component";
 /// Recognizes the objects of a Connect, also after a restore.
 pub fn ownership(connect: &Connect) -> Ownership {
     Ownership::ControlledOrLabelled(owner(connect), names::CONNECT_LABEL)
-}
-
-fn owner(connect: &Connect) -> OwnerReference {
-    let owner = connect.controller_owner_ref(&()).expect("objects of the API server have a uid");
-    // Blocking the owner's deletion needs another permission.
-    OwnerReference { block_owner_deletion: None, ..owner }
 }
 
 /// Names of the Secrets that the operator provides: that of the User, and that of the REST API.

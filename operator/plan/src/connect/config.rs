@@ -9,12 +9,11 @@ use kube_core::ResourceExt;
 use odradek_crds::{Connect, names};
 
 use super::certificates::{KEY_STORE, PASSWORD};
+use crate::client_pod::files::SECRETS_FOLDER;
 use crate::cluster::client_access::{ClientListener, ListenerAuthentication};
 use crate::cluster::settings::text;
 use crate::user::client_files::{BOOTSTRAP_SERVERS, CA, CERTIFICATE, JAAS_CONFIG, KEY};
 
-/// Each mounted Secret is a folder in this one.
-pub(super) const SECRETS_FOLDER: &str = "/secrets";
 /// Each downloaded plugin is a folder in this one.
 pub(super) const PLUGINS_FOLDER: &str = "/plugins";
 /// The kubelet copies this file of an ended container into the status of its pod.

@@ -1,20 +1,18 @@
 // SPDX-License-Identifier: Apache-2.0
 //! Explains why a worker's pod is not ready: the field, the cause, and the next step.
 
-use k8s_openapi::api::core::v1::{ContainerStateTerminated, ContainerStatus, Pod};
+use k8s_openapi::api::core::v1::{ContainerStatus, Pod};
 use kube_core::ResourceExt;
 use odradek_crds::connect::{CHECKSUM_MISMATCH, PLUGIN_DOWNLOAD_FAILED};
 
 use super::pod::{CONTAINER, DOWNLOADER};
 use super::rollout::is_running;
-use crate::cluster::pod::{container, describe_container, truncated};
+use crate::client_pod::diagnosis::{OPERATOR_IMAGE, cannot_start, last_failure, out_of_memory, unschedulable};
+use crate::cluster::pod::{container, truncated};
 use crate::failure::PhaseFailure;
 
 /// A worker that ends without a cause may have been killed. After this many restarts, a person should look.
 const MAX_UNEXPLAINED_RESTARTS: i32 = 2;
-
-/// Reason if the scheduler finds no node. An autoscaler may add one.
-pub(super) const UNSCHEDULABLE: &str = "Unschedulable";
 
 /// The problem of a pod that is not ready; `None` while it starts or stops.
 pub(super) fn problem(pod: &Pod) -> Option<PhaseFailure> {
@@ -24,48 +22,18 @@ pub(super) fn problem(pod: &Pod) -> Option<PhaseFailure> {
         let message = format!("the worker in pod {name} is not healthy; check the brokers, and kubectl logs {name}");
         return Some(PhaseFailure { reason: "WorkerNotHealthy", message, stalled: false });
     }
-    if let (state, Some(cause)) = describe_container(pod, CONTAINER)
-        && state == UNSCHEDULABLE
-    {
-        let message = format!(
-            "pod {name} cannot be scheduled on any node: {cause}; change spec.resources or spec.template.pod, or \
-                 add a node"
-        );
-        return Some(PhaseFailure { reason: UNSCHEDULABLE, message, stalled: false });
+    if let Some(problem) = unschedulable(pod, CONTAINER) {
+        return Some(problem);
     }
     let downloader = status.init_container_statuses.iter().flatten().find(|found| found.name == DOWNLOADER);
-    let of_downloader =
-        downloader.and_then(|found| cannot_start(&name, found).or_else(|| failed_download(&name, found)));
-    let of_worker =
-        || container(pod, CONTAINER).and_then(|found| cannot_start(&name, found).or_else(|| crash(&name, found)));
+    let of_downloader = downloader
+        .and_then(|found| cannot_start(&name, found, OPERATOR_IMAGE).or_else(|| failed_download(&name, found)));
+    let of_worker = || {
+        container(pod, CONTAINER)
+            .and_then(|found| cannot_start(&name, found, "spec.image").or_else(|| crash(&name, found)))
+    };
     let (reason, message) = of_downloader.or_else(of_worker)?;
     Some(PhaseFailure { reason, message, stalled: true })
-}
-
-fn cannot_start(pod: &str, container: &ContainerStatus) -> Option<(&'static str, String)> {
-    let waiting = container.state.as_ref()?.waiting.as_ref()?;
-    match waiting.reason.as_deref()? {
-        // Without the kubelet's message, which changes with each attempt.
-        "ErrImagePull" | "ImagePullBackOff" | "InvalidImageName" | "ErrImageNeverPull" => {
-            let field = if container.name == CONTAINER { "spec.image" } else { "the operator's --console-image" };
-            let message = format!(
-                "{field}: cannot pull {}; correct it, or set spec.template.pod.imagePullSecrets (kubectl describe pod {pod})",
-                container.image
-            );
-            Some(("ImageNotAvailable", message))
-        }
-        "CreateContainerConfigError" => {
-            let cause = truncated(waiting.message.as_deref().unwrap_or_default());
-            Some(("InvalidPodTemplate", format!("spec.template.pod: {cause}; correct env or securityContext")))
-        }
-        _ => None,
-    }
-}
-
-/// The last end of a container, if it was a failure. It also counts during the next attempt, so that the status is steady.
-fn last_failure(container: &ContainerStatus) -> Option<&ContainerStateTerminated> {
-    let mut states = container.state.iter().chain(&container.last_state);
-    states.find_map(|state| state.terminated.as_ref()).filter(|ended| ended.exit_code != 0)
 }
 
 fn failed_download(pod: &str, downloader: &ContainerStatus) -> Option<(&'static str, String)> {
@@ -89,7 +57,7 @@ fn crash(pod: &str, worker: &ContainerStatus) -> Option<(&'static str, String)> 
         "check spec.config, spec.plugins, and the listener's networkPolicyPeers (kubectl logs {pod} --previous)"
     );
     let message = match (ended.reason.as_deref(), cause) {
-        (Some("OOMKilled"), _) => format!("spec.resources.limits.memory: pod {pod} ran out of memory; raise the limit"),
+        (Some("OOMKilled"), _) => out_of_memory(pod),
         (Some("StartError" | "ContainerCannotRun"), Some(cause)) => {
             format!("spec.image: {cause}; use an image with the layout of apache/kafka")
         }

@@ -4,29 +4,25 @@
 //! The workers' files are stored in pod annotations, which the downward API mounts. Unlike a ConfigMap, annotations
 //! belong to a single pod, so a restarted container never picks up the settings of a later spec.
 
-use std::collections::BTreeMap;
-
 use k8s_openapi::DeepMerge;
 use k8s_openapi::api::core::v1::{
-    Container, DownwardAPIProjection, DownwardAPIVolumeFile, DownwardAPIVolumeSource, EmptyDirVolumeSource, EnvVar,
-    ExecAction, PodSpec, PodTemplateSpec, Probe, ProjectedVolumeSource, ResourceRequirements, SecretProjection,
-    SecretVolumeSource, Volume, VolumeMount, VolumeProjection,
+    Container, EmptyDirVolumeSource, EnvVar, ExecAction, PodSpec, PodTemplateSpec, Probe, SecretVolumeSource, Volume,
+    VolumeMount,
 };
-use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use kube_core::ResourceExt;
-use odradek_crds::template::{PodTemplate, TemplateMetadata};
+use odradek_crds::template::TemplateMetadata;
 use odradek_crds::{Connect, names};
 use serde_json::json;
 
 use super::build;
 use super::certificates::{KEY_STORE, PASSWORD};
-use super::config::{self, PLUGINS_FOLDER, SECRETS_FOLDER, TERMINATION_LOG};
+use super::config::{self, PLUGINS_FOLDER, TERMINATION_LOG};
 use super::validate::{ValidatedConnect, given_pod};
+use crate::client_pod::files::{Files, SECRETS_FOLDER};
+use crate::client_pod::{empty_pod, resources, with_own_labels};
 use crate::cluster::build::scheduling;
-use crate::cluster::build::stateful_set::{
-    container_port, field, from_field, key_to_path, read_only, restricted_container, restricted_pod,
-};
+use crate::cluster::build::stateful_set::{container_port, from_field, key_to_path, read_only, restricted_container};
 use crate::cluster::operator_settings::OperatorSettings;
 use crate::quantity::requirements;
 use crate::user::client_files::{BOOTSTRAP_SERVERS, CA};
@@ -53,12 +49,13 @@ pub(super) fn template(
     operator: &OperatorSettings,
 ) -> PodTemplateSpec {
     let (given, additions) = (given_pod(connect), &valid.additions);
-    let TemplateMetadata { mut labels, mut annotations } = given.common.options.metadata.clone().unwrap_or_default();
-    // The Services and NetworkPolicies of a Cluster select its pods by such labels.
-    labels.retain(|label, _| !label.starts_with("odradek.dev/"));
-    labels.extend(build::labels(connect).into_iter().chain(build::worker_pods(connect)));
+    let own_labels = build::labels(connect).into_iter().chain(build::worker_pods(connect)).collect();
+    let TemplateMetadata { labels, mut annotations } =
+        with_own_labels(given.common.options.metadata.as_ref(), own_labels);
     let files = files(connect, valid);
     annotations.extend(files.annotations);
+    // Without a limit, the heap would be a share of the node's memory.
+    let default_resources = || resources("100m", "512Mi", "2Gi");
     let shared = Container {
         // An init container with the same resources adds nothing to those of the pod.
         resources: Some(connect.spec.resources.as_ref().map_or_else(default_resources, requirements)),
@@ -91,11 +88,6 @@ pub(super) fn template(
     };
     let mut affinity = additions.affinity.clone();
     scheduling::prefer_other_nodes(&mut affinity, build::worker_pods(connect));
-    let options = PodTemplate {
-        options: given.common.options,
-        image_pull_secrets: given.image_pull_secrets,
-        ..PodTemplate::default()
-    };
     let mut spec = PodSpec {
         service_account_name: Some(names::connect(&connect.name_any())),
         termination_grace_period_seconds: Some(TERMINATION_SECONDS),
@@ -104,58 +96,11 @@ pub(super) fn template(
         volumes: Some(files.volumes),
         affinity: Some(affinity),
         topology_spread_constraints: scheduling::spread_constraints(&build::worker_pods(connect), additions),
-        ..restricted_pod(operator.assigns_users, &options)
+        ..empty_pod(given, operator)
     };
     spec.security_context.merge_from(Some(additions.security_context.clone()));
     let metadata = ObjectMeta { labels: Some(labels), annotations: Some(annotations), ..ObjectMeta::default() };
     PodTemplateSpec { metadata: Some(metadata), spec: Some(spec) }
-}
-
-#[derive(Default)]
-struct Files {
-    annotations: BTreeMap<String, String>,
-    volumes: Vec<Volume>,
-    mounts: Vec<VolumeMount>,
-}
-
-impl Files {
-    /// Stores the texts in annotations, and returns the items that mount them.
-    fn annotate(&mut self, texts: Vec<(&str, String)>) -> Vec<DownwardAPIVolumeFile> {
-        let mut items = Vec::new();
-        for (file, text) in texts {
-            let annotation = format!("odradek.dev/{file}");
-            let field_ref = Some(field(&format!("metadata.annotations['{annotation}']")));
-            items.push(DownwardAPIVolumeFile { path: file.into(), field_ref, ..DownwardAPIVolumeFile::default() });
-            self.annotations.insert(annotation, text);
-        }
-        items
-    }
-
-    fn add_texts(&mut self, volume: &str, folder: &str, texts: Vec<(&str, String)>) {
-        let items = self.annotate(texts);
-        let downward_api = Some(DownwardAPIVolumeSource { items: Some(items), default_mode: None });
-        self.volumes.push(Volume { name: volume.into(), downward_api, ..Volume::default() });
-        self.mounts.push(read_only(volume, folder));
-    }
-
-    /// Mounts a Secret in which the texts replace the files of the same names: the kubelet lets the last source win.
-    fn add_secret_with_texts(&mut self, volume: &str, name: &str, texts: Vec<(&str, String)>) {
-        let secret = Some(SecretProjection { name: name.into(), ..SecretProjection::default() });
-        let downward_api = Some(DownwardAPIProjection { items: Some(self.annotate(texts)) });
-        let sources = Some(vec![
-            VolumeProjection { secret, ..VolumeProjection::default() },
-            VolumeProjection { downward_api, ..VolumeProjection::default() },
-        ]);
-        let projected = Some(ProjectedVolumeSource { sources, ..ProjectedVolumeSource::default() });
-        self.volumes.push(Volume { name: volume.into(), projected, ..Volume::default() });
-        self.mounts.push(read_only(volume, &format!("{SECRETS_FOLDER}/{name}")));
-    }
-
-    fn add_secret(&mut self, volume: &str, name: &str, source: SecretVolumeSource) {
-        let secret = Some(SecretVolumeSource { secret_name: Some(name.into()), ..source });
-        self.volumes.push(Volume { name: volume.into(), secret, ..Volume::default() });
-        self.mounts.push(read_only(volume, &format!("{SECRETS_FOLDER}/{name}")));
-    }
 }
 
 fn files(connect: &Connect, valid: &ValidatedConnect) -> Files {
@@ -229,15 +174,5 @@ fn probe(period_seconds: i32, failure_threshold: i32) -> Probe {
         timeout_seconds: Some(PROBE_TIMEOUT_SECONDS),
         failure_threshold: Some(failure_threshold),
         ..Probe::default()
-    }
-}
-
-/// Without a limit, the heap would be a share of the node's memory.
-fn default_resources() -> ResourceRequirements {
-    let quantity = |name: &str, value: &str| (name.to_owned(), Quantity(value.into()));
-    ResourceRequirements {
-        requests: Some([quantity("cpu", "100m"), quantity("memory", "512Mi")].into()),
-        limits: Some([quantity("memory", "2Gi")].into()),
-        ..ResourceRequirements::default()
     }
 }

@@ -14,11 +14,11 @@ use kube_core::ResourceExt;
 use odradek_crds::{Connect, names};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
-use sha2::{Digest, Sha256};
 
 use super::certificates::{self, KEY_STORE};
 use super::validate::{ValidatedConnect, given_pod};
 use super::{build, config, pod};
+use crate::client_pod::secrets_of_variables;
 use crate::cluster::build::label_selector;
 use crate::cluster::certificates::text_of;
 use crate::cluster::operator_settings::OperatorSettings;
@@ -192,12 +192,8 @@ fn hash_inputs(
 /// Names of the Secrets that the spec gives to the workers: `spec.secrets`, and then those of their variables.
 pub fn given_secrets(connect: &Connect) -> Vec<String> {
     let (mut given, own) = (connect.spec.secrets.clone(), build::own_secrets(connect));
-    for variable in given_pod(connect).env {
-        let name = variable["valueFrom"]["secretKeyRef"]["name"].as_str().unwrap_or_default().to_owned();
-        // The schema does not check the name, which becomes part of a request's path.
-        let is_name = name.starts_with(|first: char| first.is_ascii_alphanumeric())
-            && name.chars().all(|letter| letter.is_ascii_alphanumeric() || ".-".contains(letter));
-        if is_name && !given.contains(&name) && !own.contains(&name) {
+    for name in secrets_of_variables(&given_pod(connect)).map(str::to_owned) {
+        if !given.contains(&name) && !own.contains(&name) {
             given.push(name);
         }
     }
@@ -220,8 +216,6 @@ fn hash_listed(rest: &Secret, listed: &[Secret]) -> String {
     salted_hash(rest, &listed.iter().map(|secret| json!(secret.data)).collect())
 }
 
-/// The salt is secret, so the hash does not help to guess a password.
 fn salted_hash(rest: &Secret, value: &Value) -> String {
-    let salt = text_of(rest, certificates::PASSWORD).unwrap_or_default();
-    fingerprint::of(&Sha256::digest(salt + &fingerprint::of(value)).to_vec().into())
+    fingerprint::salted(&text_of(rest, certificates::PASSWORD).unwrap_or_default(), value)
 }

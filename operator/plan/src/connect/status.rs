@@ -8,6 +8,7 @@ use odradek_crds::{Connect, ConnectStatus, names};
 use super::revision::Revision;
 use super::rollout::{Workers, is_running};
 use super::{build, diagnosis};
+use crate::client_pod::diagnosis::UNSCHEDULABLE;
 use crate::cluster::pod::is_ready;
 use crate::conditions::{self, NewCondition};
 use crate::failure::PhaseFailure;
@@ -94,7 +95,7 @@ fn of_failure(failure: &PhaseFailure, workers: &Workers) -> Vec<NewCondition> {
 
 fn of_canary(connect: &Connect, wanted: &Revision, workers: &Workers) -> Vec<NewCondition> {
     match workers.canary.as_ref().filter(|canary| wanted.is_tried_by(canary)).and_then(diagnosis::problem) {
-        Some(problem) if problem.reason == diagnosis::UNSCHEDULABLE => {
+        Some(problem) if problem.reason == UNSCHEDULABLE => {
             summary::reconciling(problem.reason, &format!("{}; {}", problem.message, without_canary()))
         }
         Some(problem) => of_failure(&problem, workers),

@@ -4,16 +4,19 @@
 use std::sync::Arc;
 
 use kube_core::ResourceExt;
-use odradek_crds::cluster::{Listener, ListenerType};
+use odradek_crds::cluster::Listener;
 use odradek_crds::connect::{GROUP_CONFLICT, SECRET_MISSING, WorkerPod};
 use odradek_crds::security::AuthenticationType;
 use odradek_crds::{Cluster, Connect, User};
 use serde_json::json;
 
 use super::{account, build, config};
+use crate::client_pod::account::admit;
+use crate::client_pod::listener::{UNKNOWN_LISTENER, login, rank, served, wait};
+use crate::client_pod::refusal;
 use crate::cluster::client_access::ClientListener;
 use crate::cluster::pod_additions::{self, PodAdditions};
-use crate::cluster::reference::{self, CLUSTER_NOT_AVAILABLE, Claim, ClusterState, NameKind, ReferencedCluster};
+use crate::cluster::reference::{self, Claim, ClusterState, NameKind, ReferencedCluster};
 use crate::cluster::settings::text;
 use crate::failure::{PhaseFailure, ValidationError};
 use crate::kafka::ClusterKey;
@@ -54,7 +57,6 @@ pub fn validate(
         return Err(refusal(&errors));
     }
     let refuse = |error| refusal(&[error]);
-    let wait = |(reason, cause)| PhaseFailure { reason, message: format!("spec.clusterRef: {cause}"), stalled: false };
     let (key, state) = (cluster_key(connect), cluster.map_or(ClusterState::NotFound, ClusterState::of));
     let referenced = state.reachable(&key).map_err(wait)?;
     check_access(connect, referenced).map_err(refuse)?;
@@ -62,25 +64,10 @@ pub fn validate(
     let listeners = cluster.map_or_default(|cluster| cluster.spec.listeners.as_slice());
     let name = choose_listener(connect, listeners, referenced.has_authorization, present_listener).map_err(refuse)?;
     // The workers create their topics with replicas on the brokers that have registered by then.
-    let is_served = referenced.has_started && !referenced.pending_listeners.contains(name);
-    let Some(listener) = referenced.listeners.iter().find(|listener| is_served && listener.name == *name) else {
-        let cause = format!("not all brokers of Cluster {} serve listener {name} yet; see its conditions", key.name);
-        return Err(wait((CLUSTER_NOT_AVAILABLE, cause)));
-    };
+    let listener = served(referenced, &key.name, name)?;
     let mut user = account::user(connect, listener);
-    if !referenced.has_authorization
-        && let Some(user) = &mut user
-        && crate::user::validate::validate(user, &[], &state).is_err()
-    {
-        // ACLs that no broker checks are no reason to refuse the Connect.
-        user.spec.authorization = None;
-    }
-    if let Some(Err(errors)) = user.as_ref().map(|user| crate::user::validate::validate(user, &[], &state)) {
-        let failure = refusal(&errors);
-        let cause = failure.message.replace("spec.authorization.acls", "spec.acls");
-        let context =
-            if cause.starts_with("spec.") { "" } else { "metadata.name and spec.acls define the workers' User: " };
-        return Err(PhaseFailure { message: format!("{context}{cause}"), ..failure });
+    if let Some(user) = &mut user {
+        admit(user, &state, "metadata.name and spec.acls define the workers' User: ")?;
     }
     Ok(ValidatedConnect {
         listener: listener.clone(),
@@ -148,12 +135,6 @@ fn additions(connect: &Connect) -> Result<PodAdditions, ValidationError> {
     pod_additions::of_workers(&given_pod(connect))
 }
 
-fn refusal(errors: &[ValidationError]) -> PhaseFailure {
-    let messages: Vec<&str> = errors.iter().map(|error| error.message.as_str()).collect();
-    let reason = errors.first().map_or("Invalid", |first| first.reason);
-    PhaseFailure { reason, message: messages.join("; "), stalled: true }
-}
-
 /// The User does not cover these names if the Cluster has no authentication or no authorization.
 fn check_access(connect: &Connect, cluster: &ReferencedCluster) -> Result<(), ValidationError> {
     let (key, namespace) = (cluster_key(connect), connect.namespace().unwrap_or_default());
@@ -199,26 +180,14 @@ fn claim(connect: &Connect) -> Claim {
     }
 }
 
-/// An edit of the Cluster's listeners does not move existing workers, with one exception: they leave a listener without
-/// a login if the brokers check ACLs, which would lock them out.
+/// Workers have no tokens, and do not follow a listener that has been removed.
 fn choose_listener<'a>(
     connect: &Connect,
     listeners: &'a [Listener],
     has_authorization: bool,
     present: Option<&str>,
 ) -> Result<&'a String, ValidationError> {
-    let login = |listener: &Listener| listener.authentication.as_ref().map(|authentication| authentication.type_);
     let usable = || listeners.iter().filter(|listener| !login(listener).is_some_and(AuthenticationType::uses_tokens));
-    let rank = |listener: &&Listener| {
-        [
-            has_authorization && login(listener).is_none(),
-            present != Some(listener.name.as_str()),
-            listener.type_ != ListenerType::Internal,
-            login(listener).is_none(),
-            login(listener) == Some(AuthenticationType::Tls),
-            listener.tls != Some(true),
-        ]
-    };
     let given = connect.spec.listener.as_ref();
     if given.is_none()
         && let Some(lost) = present.filter(|name| usable().all(|listener| listener.name != *name))
@@ -228,9 +197,11 @@ fn choose_listener<'a>(
              listener of Cluster {}",
             connect.spec.cluster_ref.name
         );
-        return Err(ValidationError { reason: "UnknownListener", message });
+        return Err(ValidationError { reason: UNKNOWN_LISTENER, message });
     }
-    let chosen = usable().filter(|listener| given.is_none_or(|name| *name == listener.name)).min_by_key(rank);
+    let chosen = usable()
+        .filter(|listener| given.is_none_or(|name| *name == listener.name))
+        .min_by_key(|listener| rank(listener, has_authorization, present));
     chosen.map(|listener| &listener.name).ok_or_else(|| {
         let known: Vec<&str> = usable().map(|listener| listener.name.as_str()).collect();
         let problem = match given {
@@ -241,6 +212,6 @@ fn choose_listener<'a>(
                 .to_owned(),
         };
         let message = format!("spec.listener: Cluster {} {problem}", connect.spec.cluster_ref.name);
-        ValidationError { reason: "UnknownListener", message }
+        ValidationError { reason: UNKNOWN_LISTENER, message }
     })
 }

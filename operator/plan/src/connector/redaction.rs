@@ -8,6 +8,7 @@
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
+use k8s_openapi::ByteString;
 use k8s_openapi::api::core::v1::Secret;
 use kube_core::ResourceExt;
 use odradek_crds::Connect;
@@ -37,18 +38,22 @@ pub struct Redactor {
 impl Redactor {
     /// For workers that have exactly these Secrets. In those of the operator, only passwords and keys are secret.
     pub fn new(connect: &Connect, secrets: &[Secret]) -> Self {
-        let mut lines = BTreeSet::new();
-        for secret in secrets {
+        Self::of_values(secrets.iter().flat_map(|secret| {
             let is_listed = !own_secrets(connect).contains(&secret.name_any());
-            let is_secret = |key: &str| is_listed || matches!(key.rsplit('.').next(), Some("password" | "key"));
-            let values = secret.data.iter().flatten().filter(|(key, _)| is_secret(key));
-            // Kafka's `DirectoryConfigProvider` reads only UTF-8.
-            let texts = values.filter_map(|(_, value)| str::from_utf8(&value.0).ok());
-            for line in texts.flat_map(str::lines).map(str::trim).filter(|line| !line.is_empty()) {
-                lines.insert(line.to_owned());
-                if lines.len() > MAX_LINES {
-                    return Self::default();
-                }
+            let is_secret = move |key: &str| is_listed || matches!(key.rsplit('.').next(), Some("password" | "key"));
+            secret.data.iter().flatten().filter(move |(key, _)| is_secret(key)).map(|(_, value)| value)
+        }))
+    }
+
+    /// Hides exactly these values.
+    pub(crate) fn of_values<'a>(values: impl Iterator<Item = &'a ByteString>) -> Self {
+        let mut lines = BTreeSet::new();
+        // Kafka's `DirectoryConfigProvider` reads only UTF-8.
+        let texts = values.filter_map(|value| str::from_utf8(&value.0).ok());
+        for line in texts.flat_map(str::lines).map(str::trim).filter(|line| !line.is_empty()) {
+            lines.insert(line.to_owned());
+            if lines.len() > MAX_LINES {
+                return Self::default();
             }
         }
         Self { lines: Some(lines), ..Self::default() }
@@ -79,7 +84,7 @@ impl Redactor {
     }
 
     /// `None` if the text has to be withheld.
-    pub(super) fn redact(&self, text: &str) -> Option<String> {
+    pub(crate) fn redact(&self, text: &str) -> Option<String> {
         let lines = self.lines.as_ref().filter(|_| text.len() <= MAX_MESSAGE_BYTES)?;
         let cost = lines.len() * (text.len() + 1);
         if self.searched_bytes.load(Ordering::Relaxed) + cost > MAX_SEARCHED_BYTES {
