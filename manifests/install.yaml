@@ -308,7 +308,7 @@ spec:
                     type: string
                   caSecret:
                     description: |-
-                      Secret whose ca.crt contains CAs that the brokers trust for the store, in addition to the public ones. A change of its
+                      Secret whose ca.crt contains CAs to trust for the store, in addition to the public ones. A change of its
                       content needs no restart.
                     maxLength: 253
                     minLength: 1
@@ -323,7 +323,7 @@ spec:
                   credentialsSecret:
                     description: |-
                       Secret with the credentials, such as AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, GOOGLE_SERVICE_ACCOUNT_KEY, or
-                      AZURE_STORAGE_ACCOUNT_KEY. A change of its content needs no restart. Without a Secret, the brokers use the workload
+                      AZURE_STORAGE_ACCOUNT_KEY. A change of its content needs no restart. Without a Secret, the pods use the workload
                       identity that template.serviceAccount sets up.
                     maxLength: 253
                     minLength: 1
@@ -353,15 +353,15 @@ spec:
                     type: string
                   region:
                     description: >-
-                      Region of an S3 bucket. Defaults to AWS_REGION in the brokers' environment, or
+                      Region of an S3 bucket. Defaults to AWS_REGION in the pod's environment, or
                       else to us-east-1.
                     maxLength: 63
                     pattern: ^[A-Za-z0-9][-A-Za-z0-9_.]*$
                     type: string
                   url:
                     description: |-
-                      An existing bucket and an optional prefix: s3://BUCKET/PREFIX, gs://BUCKET/PREFIX or az://CONTAINER/PREFIX. It cannot
-                      change once the brokers have been able to write there.
+                      An existing bucket and an optional prefix: s3://BUCKET/PREFIX, gs://BUCKET/PREFIX or az://CONTAINER/PREFIX. In a
+                      Cluster, it cannot change once the brokers have been able to write there.
                     maxLength: 255
                     pattern: >-
                       ^(s3|gs|az)://[A-Za-z0-9][-A-Za-z0-9_.]{0,221}(/[-A-Za-z0-9_=][-A-Za-z0-9_=.]*)*/?$
@@ -4811,7 +4811,7 @@ spec:
                         type: object
                         x-kubernetes-preserve-unknown-fields: true
                       env:
-                        description: Additional environment variables for the worker's container, as in a container.
+                        description: Additional environment variables for the main container, as in a container.
                         items:
                           properties:
                             name:
@@ -5420,6 +5420,854 @@ spec:
     subresources:
       status: {}
 ---
+apiVersion: apiextensions.k8s.io/v1
+kind: CustomResourceDefinition
+metadata:
+  name: captures.odradek.dev
+spec:
+  group: odradek.dev
+  names:
+    categories:
+    - odradek
+    kind: Capture
+    plural: captures
+    shortNames:
+    - odcp
+    singular: capture
+  scope: Namespaced
+  versions:
+  - additionalPrinterColumns:
+    - jsonPath: .spec.clusterRef.name
+      name: Cluster
+      type: string
+    - description: Running tables, and all tables.
+      jsonPath: .status.tablesRunning
+      name: Tables
+      type: string
+    - jsonPath: .status.conditions[?(@.type=="Ready")].status
+      name: Ready
+      type: string
+    - jsonPath: .status.conditions[?(@.type=="Ready")].reason
+      name: Reason
+      type: string
+    - jsonPath: .spec.storage.url
+      name: Storage
+      priority: 1
+      type: string
+    - jsonPath: .metadata.creationTimestamp
+      name: Age
+      type: date
+    name: v1alpha1
+    schema:
+      openAPIV3Schema:
+        description: >-
+          Writes each record of some topics exactly once to Apache Iceberg tables or
+          plain files in a bucket.
+        properties:
+          spec:
+            description: The desired state.
+            properties:
+              acls:
+                description: |-
+                  Further access control lists for the pod, as in a User. It needs them only to read schemas whose subjects belong
+                  to no captured topic, such as references. The operator adds the rules for the topics and the group.
+                items:
+                  description: Allows or denies operations on a resource.
+                  properties:
+                    host:
+                      description: IP address or network of the clients, such as 10.1.0.0/16. Defaults to all.
+                      maxLength: 64
+                      minLength: 1
+                      type: string
+                    operations:
+                      description: >-
+                        The operations. Read, Write, Delete and Alter include Describe; AlterConfigs
+                        includes DescribeConfigs.
+                      items:
+                        description: An operation, with Kafka's name.
+                        enum:
+                        - All
+                        - Read
+                        - Write
+                        - Create
+                        - Delete
+                        - Alter
+                        - Describe
+                        - ClusterAction
+                        - DescribeConfigs
+                        - AlterConfigs
+                        - IdempotentWrite
+                        type: string
+                      maxItems: 12
+                      minItems: 1
+                      type: array
+                      x-kubernetes-list-type: set
+                    resource:
+                      description: The resource.
+                      properties:
+                        name:
+                          description: Name or prefix of the resources; * for all.
+                          maxLength: 255
+                          type: string
+                        patternType:
+                          description: How an access control list names resources.
+                          enum:
+                          - literal
+                          - prefix
+                          type: string
+                        type:
+                          description: Type of the resource.
+                          enum:
+                          - topic
+                          - group
+                          - cluster
+                          - transactionalId
+                          type: string
+                      required:
+                      - type
+                      type: object
+                      x-kubernetes-validations:
+                      - message: topic, group and transactionalId need a name, and cluster has none
+                        rule: "self.type == 'cluster' ? (!has(self.name) || self.name == '') : (has(self.name) && self.name != '')"
+                      - message: cluster has no patternType
+                        rule: self.type != 'cluster' || !has(self.patternType)
+                    type:
+                      description: Whether operations are allowed or denied.
+                      enum:
+                      - allow
+                      - deny
+                      type: string
+                  required:
+                  - operations
+                  - resource
+                  type: object
+                  x-kubernetes-validations:
+                  - message: an operation does not exist for this type of resource
+                    rule: "self.operations.all(o, o == 'All' || o in {'topic': ['Read', 'Write', 'Create', 'Describe', 'Delete', 'Alter', 'DescribeConfigs', 'AlterConfigs'], 'group': ['Read', 'Describe', 'Delete', 'DescribeConfigs', 'AlterConfigs'], 'cluster': ['Create', 'ClusterAction', 'DescribeConfigs', 'AlterConfigs', 'IdempotentWrite', 'Alter', 'Describe'], 'transactionalId': ['Describe', 'Write']}[self.resource.type])"
+                maxItems: 24
+                type: array
+                x-kubernetes-list-type: atomic
+              catalog:
+                description: >-
+                  A catalog with Iceberg's REST API. Without a catalog, no other program may
+                  write the tables.
+                properties:
+                  caSecret:
+                    description: |-
+                      Secret whose ca.crt contains the CAs of the catalog and its token endpoint, in place of the public ones. A change of
+                      its content restarts the pod.
+                    maxLength: 253
+                    minLength: 1
+                    pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
+                    type: string
+                  namespace:
+                    description: >-
+                      The namespace of the tables, with dots between its levels. It is created if it
+                      does not exist.
+                    maxLength: 255
+                    minLength: 1
+                    type: string
+                  oauth:
+                    description: OAuth client credentials, with which the pod gets its tokens.
+                    properties:
+                      clientId:
+                        description: Id of the client.
+                        maxLength: 255
+                        minLength: 1
+                        type: string
+                      clientSecret:
+                        description: >-
+                          The key of a Secret that contains the client's secret. A change of its content
+                          restarts the pod.
+                        properties:
+                          key:
+                            description: Key in the Secret.
+                            maxLength: 253
+                            minLength: 1
+                            type: string
+                          name:
+                            description: Name of the Secret.
+                            maxLength: 253
+                            minLength: 1
+                            pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
+                            type: string
+                        required:
+                        - key
+                        - name
+                        type: object
+                      scope:
+                        description: The scope of the tokens. Defaults to catalog.
+                        maxLength: 512
+                        minLength: 1
+                        type: string
+                      tokenUrl:
+                        description: The token endpoint. Defaults to /v1/oauth/tokens of the catalog.
+                        maxLength: 512
+                        pattern: ^https?://[^/?#@\s]+(/[^?#\s]*)?$
+                        type: string
+                    required:
+                    - clientId
+                    - clientSecret
+                    type: object
+                  token:
+                    description: >-
+                      The key of a Secret that contains a bearer token. A change of its content needs
+                      no restart.
+                    properties:
+                      key:
+                        description: Key in the Secret.
+                        maxLength: 253
+                        minLength: 1
+                        type: string
+                      name:
+                        description: Name of the Secret.
+                        maxLength: 253
+                        minLength: 1
+                        pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
+                        type: string
+                    required:
+                    - key
+                    - name
+                    type: object
+                  url:
+                    description: URL of the catalog, without /v1, and without a user or password.
+                    maxLength: 512
+                    pattern: ^https?://[^/?#@\s]+(/[^?#\s]*)?$
+                    type: string
+                  warehouse:
+                    description: Selects one of several catalogs of the server.
+                    maxLength: 512
+                    minLength: 1
+                    type: string
+                required:
+                - namespace
+                - url
+                type: object
+                x-kubernetes-validations:
+                - message: set either token or oauth
+                  rule: "!has(self.token) || !has(self.oauth)"
+              clusterRef:
+                description: The Cluster with the topics. It cannot change once the pod exists.
+                properties:
+                  name:
+                    description: Name of the Cluster.
+                    maxLength: 32
+                    minLength: 1
+                    pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?$
+                    type: string
+                  namespace:
+                    description: |-
+                      Namespace of the Cluster. Defaults to the namespace of this resource. If the two differ, the Cluster must allow
+                      this resource's namespace in spec.access.
+                    maxLength: 63
+                    minLength: 1
+                    pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?$
+                    type: string
+                required:
+                - name
+                type: object
+              format:
+                description: What a capture writes.
+                enum:
+                - Iceberg
+                - Parquet
+                - JsonLines
+                type: string
+              groupId:
+                description: >-
+                  The consumer group whose offsets show the lag. Defaults to `<name>-capture`. No
+                  consumer may use it.
+                maxLength: 200
+                minLength: 1
+                pattern: ^[a-zA-Z0-9._-]+$
+                type: string
+              interval:
+                description: Time between two commits, such as 30s, 5m or 1h; at most 12h. Defaults to 1m.
+                maxLength: 6
+                pattern: ^[1-9][0-9]{0,4}[smh]$
+                type: string
+              listener:
+                description: |-
+                  Name of the Cluster's listener for the pod. Defaults to an internal listener whose accounts can use the schema
+                  registry, preferably one with passwords. An existing pod keeps its current listener.
+                maxLength: 11
+                minLength: 1
+                type: string
+              maintenance:
+                description: Which program maintains Iceberg tables.
+                enum:
+                - Own
+                - External
+                type: string
+              maxKeys:
+                description: |-
+                  For the mode Latest: the maximum number of keys of each table. Defaults to 2000000. Each key needs up to 125 bytes
+                  of memory.
+                format: int32
+                minimum: 1
+                type: integer
+              mode:
+                description: Which records of a topic its table contains.
+                enum:
+                - Append
+                - Latest
+                type: string
+              onBadRecord:
+                description: What happens to a record that cannot be decoded.
+                enum:
+                - Keep
+                - Skip
+                - Stop
+                type: string
+              paused:
+                description: >-
+                  If true, the operator changes none of the objects of this Capture. The pod
+                  continues to write.
+                type: boolean
+              resources:
+                description: >-
+                  Compute resources of the container. Defaults to requests of 50m CPU and 128Mi
+                  memory, and a limit of 1Gi.
+                properties:
+                  limits:
+                    additionalProperties:
+                      maxLength: 64
+                      pattern: >-
+                        ^(\+|-)?(([0-9]+(\.[0-9]*)?)|(\.[0-9]+))(([KMGTPE]i)|[numkMGTPE]|([eE](\+|-)?(([0-9]+(\.[0-9]*)?)|(\.[0-9]+))))?$
+                      x-kubernetes-int-or-string: true
+                    description: Resource limits, by resource name.
+                    maxProperties: 16
+                    type: object
+                  requests:
+                    additionalProperties:
+                      maxLength: 64
+                      pattern: >-
+                        ^(\+|-)?(([0-9]+(\.[0-9]*)?)|(\.[0-9]+))(([KMGTPE]i)|[numkMGTPE]|([eE](\+|-)?(([0-9]+(\.[0-9]*)?)|(\.[0-9]+))))?$
+                      x-kubernetes-int-or-string: true
+                    description: Requested resources, by resource name.
+                    maxProperties: 16
+                    type: object
+                type: object
+              restart:
+                description: |-
+                  Continues tables that have stopped because another topic has replaced theirs. The status names the entry to add,
+                  which may stay afterwards.
+                items:
+                  description: >-
+                    The decision to continue a table with the topic that has replaced its earlier
+                    topic.
+                  properties:
+                    from:
+                      description: Where to begin in each partition.
+                      enum:
+                      - Beginning
+                      - End
+                      type: string
+                    topicId:
+                      description: Id of the new topic.
+                      maxLength: 22
+                      pattern: ^[-A-Za-z0-9_]{22}$
+                      type: string
+                  required:
+                  - from
+                  - topicId
+                  type: object
+                maxItems: 100
+                type: array
+                x-kubernetes-list-map-keys:
+                - topicId
+                x-kubernetes-list-type: map
+              resume:
+                description: |-
+                  Continues tables that have stopped because they cannot find where a partition has diverged. The status names the
+                  entry to add.
+                items:
+                  description: The decision to continue a partition that has diverged at another offset.
+                  properties:
+                    from:
+                      description: >-
+                        The offset at which the table has stopped. At any other position, the entry has
+                        no effect.
+                      format: int64
+                      minimum: 0
+                      type: integer
+                    partition:
+                      description: Number of the partition.
+                      format: int32
+                      minimum: 0
+                      type: integer
+                    to:
+                      description: The offset at which it continues.
+                      format: int64
+                      minimum: 0
+                      type: integer
+                    topic:
+                      description: Name of the topic.
+                      maxLength: 249
+                      minLength: 1
+                      pattern: ^[a-zA-Z0-9._-]+$
+                      type: string
+                  required:
+                  - from
+                  - partition
+                  - to
+                  - topic
+                  type: object
+                maxItems: 256
+                type: array
+                x-kubernetes-list-type: atomic
+              retention:
+                description: >-
+                  Drops the days of an Iceberg table that are older than this, such as 90d. By
+                  default all rows stay.
+                maxLength: 6
+                pattern: ^[1-9][0-9]{0,4}d$
+                type: string
+              storage:
+                description: |-
+                  The bucket of the tables. Each topic gets a directory below its URL, so another URL begins new tables. The pod gets
+                  neither the credentials nor the identity of the Cluster's brokers.
+                properties:
+                  addressingStyle:
+                    description: Where a request to an S3 server names the bucket.
+                    enum:
+                    - path
+                    - virtual-hosted
+                    type: string
+                  caSecret:
+                    description: |-
+                      Secret whose ca.crt contains CAs to trust for the store, in addition to the public ones. A change of its
+                      content needs no restart.
+                    maxLength: 253
+                    minLength: 1
+                    pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
+                    type: string
+                  checksum:
+                    description: How an S3 server verifies that an upload has arrived intact.
+                    enum:
+                    - crc64nvme
+                    - sha256
+                    type: string
+                  credentialsSecret:
+                    description: |-
+                      Secret with the credentials, such as AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, GOOGLE_SERVICE_ACCOUNT_KEY, or
+                      AZURE_STORAGE_ACCOUNT_KEY. A change of its content needs no restart. Without a Secret, the pods use the workload
+                      identity that template.serviceAccount sets up.
+                    maxLength: 253
+                    minLength: 1
+                    pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
+                    type: string
+                  endpoint:
+                    description: |-
+                      URL of the store's server, without the bucket. Defaults to the server of the cloud that url names. For Azure, the host
+                      ACCOUNT.blob.core.windows.net also names the storage account.
+                    maxLength: 512
+                    pattern: >-
+                      ^https?://([A-Za-z0-9][-A-Za-z0-9_.]*|\[[0-9A-Fa-f:.]+\])(:[0-9]{1,5})?(/[-A-Za-z0-9_./]*)?$
+                    type: string
+                  kmsKeyId:
+                    description: |-
+                      Id, alias or ARN of the KMS key with which S3 encrypts new objects (SSE-KMS). Existing objects still need the key with
+                      which they were written. By default the bucket's own encryption applies.
+                    maxLength: 2048
+                    pattern: ^[-A-Za-z0-9_.:/]+$
+                    type: string
+                  proxy:
+                    description: |-
+                      URL of an HTTP proxy for requests to the store. If the proxy needs a login, set HTTPS_PROXY in template.pod.env from a
+                      Secret instead.
+                    maxLength: 512
+                    pattern: ^http://([A-Za-z0-9][-A-Za-z0-9_.]*|\[[0-9A-Fa-f:.]+\])(:[0-9]{1,5})?/?$
+                    type: string
+                  region:
+                    description: >-
+                      Region of an S3 bucket. Defaults to AWS_REGION in the pod's environment, or
+                      else to us-east-1.
+                    maxLength: 63
+                    pattern: ^[A-Za-z0-9][-A-Za-z0-9_.]*$
+                    type: string
+                  url:
+                    description: |-
+                      An existing bucket and an optional prefix: s3://BUCKET/PREFIX, gs://BUCKET/PREFIX or az://CONTAINER/PREFIX. In a
+                      Cluster, it cannot change once the brokers have been able to write there.
+                    maxLength: 255
+                    pattern: >-
+                      ^(s3|gs|az)://[A-Za-z0-9][-A-Za-z0-9_.]{0,221}(/[-A-Za-z0-9_=][-A-Za-z0-9_=.]*)*/?$
+                    type: string
+                required:
+                - url
+                type: object
+                x-kubernetes-validations:
+                - message: >-
+                    kmsKeyId needs an s3:// URL; in other clouds, make it the default key of the
+                    bucket
+                  rule: "!has(self.kmsKeyId) || self.url.startsWith('s3://')"
+              template:
+                description: Additions to the objects that the operator creates.
+                properties:
+                  pod:
+                    description: Additions to the pod.
+                    properties:
+                      affinity:
+                        description: Affinity, as in a pod. The pods also prefer to run on different nodes.
+                        type: object
+                        x-kubernetes-preserve-unknown-fields: true
+                      env:
+                        description: Additional environment variables for the main container, as in a container.
+                        items:
+                          properties:
+                            name:
+                              description: Name, unique in the list.
+                              maxLength: 253
+                              minLength: 1
+                              type: string
+                          required:
+                          - name
+                          type: object
+                          x-kubernetes-preserve-unknown-fields: true
+                        maxItems: 64
+                        type: array
+                        x-kubernetes-list-map-keys:
+                        - name
+                        x-kubernetes-list-type: map
+                      imagePullSecrets:
+                        description: Secrets for pulling the images.
+                        items:
+                          description: A Secret for pulling the image.
+                          properties:
+                            name:
+                              description: Name of the Secret.
+                              maxLength: 253
+                              minLength: 1
+                              type: string
+                          required:
+                          - name
+                          type: object
+                        maxItems: 16
+                        type: array
+                        x-kubernetes-list-map-keys:
+                        - name
+                        x-kubernetes-list-type: map
+                      metadata:
+                        description: Labels and annotations.
+                        properties:
+                          annotations:
+                            additionalProperties:
+                              maxLength: 1024
+                              type: string
+                            description: Annotations.
+                            maxProperties: 64
+                            type: object
+                          labels:
+                            additionalProperties:
+                              maxLength: 1024
+                              type: string
+                            description: Labels.
+                            maxProperties: 64
+                            type: object
+                        type: object
+                      nodeSelector:
+                        additionalProperties:
+                          maxLength: 1024
+                          type: string
+                        description: Labels that a node must have to run the pods.
+                        maxProperties: 64
+                        type: object
+                      priorityClassName:
+                        description: PriorityClass of the pods.
+                        maxLength: 253
+                        type: string
+                      securityContext:
+                        description: >-
+                          Security context, as in a pod. Each field that you set overrides the operator's
+                          value.
+                        type: object
+                        x-kubernetes-preserve-unknown-fields: true
+                      tolerations:
+                        description: Taints that the pods tolerate.
+                        items:
+                          description: A toleration, with the fields of a pod's toleration.
+                          properties:
+                            effect:
+                              description: NoSchedule, PreferNoSchedule or NoExecute. Defaults to all effects.
+                              maxLength: 32
+                              type: string
+                            key:
+                              description: Key of the taint. An empty key with operator Exists matches all taints.
+                              maxLength: 317
+                              type: string
+                            operator:
+                              description: Exists or Equal.
+                              maxLength: 16
+                              type: string
+                            tolerationSeconds:
+                              description: How long a NoExecute taint is tolerated.
+                              format: int64
+                              type: integer
+                            value:
+                              description: Value of the taint, for operator Equal.
+                              maxLength: 63
+                              type: string
+                          type: object
+                        maxItems: 32
+                        type: array
+                        x-kubernetes-list-type: atomic
+                      topologySpreadConstraints:
+                        description: >-
+                          Topology spread constraints, as in a pod. labelSelector defaults to the pods of
+                          the same workload.
+                        items:
+                          type: object
+                          x-kubernetes-preserve-unknown-fields: true
+                        maxItems: 64
+                        type: array
+                        x-kubernetes-list-type: atomic
+                    type: object
+                  serviceAccount:
+                    description: >-
+                      Additions to the pod's ServiceAccount `<name>-capture`, for example the
+                      annotations for workload identity.
+                    properties:
+                      metadata:
+                        description: Labels and annotations.
+                        properties:
+                          annotations:
+                            additionalProperties:
+                              maxLength: 1024
+                              type: string
+                            description: Annotations.
+                            maxProperties: 64
+                            type: object
+                          labels:
+                            additionalProperties:
+                              maxLength: 1024
+                              type: string
+                            description: Labels.
+                            maxProperties: 64
+                            type: object
+                        type: object
+                    type: object
+                type: object
+              topics:
+                description: >-
+                  The topics. Each becomes one table with its name. A table stays when its topic
+                  leaves the list.
+                items:
+                  description: A topic that becomes a table.
+                  properties:
+                    name:
+                      description: Name of the topic in Kafka.
+                      maxLength: 249
+                      minLength: 1
+                      pattern: ^[a-zA-Z0-9._-]+$
+                      type: string
+                    value:
+                      description: How the values of a topic are decoded.
+                      enum:
+                      - Registry
+                      - Json
+                      - Bytes
+                      type: string
+                  required:
+                  - name
+                  type: object
+                maxItems: 100
+                minItems: 1
+                type: array
+                x-kubernetes-list-map-keys:
+                - name
+                x-kubernetes-list-type: map
+            required:
+            - clusterRef
+            - storage
+            - topics
+            type: object
+          status:
+            default:
+              conditions:
+              - lastTransitionTime: "1970-01-01T00:00:00Z"
+                message: waiting for the operator to reconcile this resource
+                reason: NotReconciled
+                status: Unknown
+                type: Ready
+            description: The observed state.
+            properties:
+              conditions:
+                default:
+                - lastTransitionTime: "1970-01-01T00:00:00Z"
+                  message: waiting for the operator to reconcile this resource
+                  reason: NotReconciled
+                  status: Unknown
+                  type: Ready
+                description: Ready, Reconciling and Stalled.
+                items:
+                  properties:
+                    lastTransitionTime:
+                      description: Time of the last change of the status.
+                      format: date-time
+                      type: string
+                    message:
+                      description: Human-readable details, and how to fix a problem.
+                      maxLength: 32768
+                      type: string
+                    observedGeneration:
+                      description: Generation of the spec that the condition describes.
+                      format: int64
+                      minimum: 0
+                      type: integer
+                    reason:
+                      description: Machine-readable reason for the last transition.
+                      maxLength: 1024
+                      minLength: 1
+                      pattern: ^[A-Za-z]([A-Za-z0-9_,:]*[A-Za-z0-9_])?$
+                      type: string
+                    status:
+                      description: True, False or Unknown.
+                      enum:
+                      - "True"
+                      - "False"
+                      - Unknown
+                      type: string
+                    type:
+                      description: Type of the condition.
+                      maxLength: 316
+                      type: string
+                  required:
+                  - lastTransitionTime
+                  - message
+                  - reason
+                  - status
+                  - type
+                  type: object
+                maxItems: 32
+                type: array
+                x-kubernetes-list-map-keys:
+                - type
+                x-kubernetes-list-type: map
+              groupId:
+                description: The consumer group whose offsets show the lag, once the pod exists.
+                maxLength: 200
+                type: string
+              observedGeneration:
+                description: Generation of the spec that this status describes.
+                format: int64
+                type: integer
+              tables:
+                description: >-
+                  What the pod reports about its tables. The operator asks every 30 s, and
+                  updates the figures once a minute.
+                items:
+                  description: The state of one table. The counts begin at 0 with each start of the pod.
+                  properties:
+                    badRecords:
+                      description: Number of records that could not be decoded.
+                      format: int64
+                      type: integer
+                    divergences:
+                      description: How often a partition has lost records that the table contains.
+                      format: int64
+                      type: integer
+                    gaps:
+                      description: How often records were deleted before the capture had read them.
+                      format: int64
+                      type: integer
+                    lag:
+                      description: Number of offsets between the table's position and the end of the topic.
+                      format: int64
+                      type: integer
+                    lastBadRecord:
+                      description: >-
+                        The partition and the offset of the last of these records. It outlasts a
+                        restart of the pod.
+                      maxLength: 256
+                      type: string
+                    lastCommit:
+                      description: Time of the last commit.
+                      format: date-time
+                      type: string
+                    lastDivergence:
+                      description: The last divergence. It outlasts a restart of the pod.
+                      maxLength: 256
+                      type: string
+                    lastGap:
+                      description: The last gap. It outlasts a restart of the pod.
+                      maxLength: 256
+                      type: string
+                    location:
+                      description: URL of the table.
+                      maxLength: 512
+                      type: string
+                    maintenanceError:
+                      description: Why the last maintenance has failed. The table still gets new rows.
+                      maxLength: 256
+                      type: string
+                    missedOffsets:
+                      description: Number of offsets in these gaps.
+                      format: int64
+                      type: integer
+                    reason:
+                      description: Why the table waits or has stopped, and the next step.
+                      maxLength: 1024
+                      type: string
+                    state:
+                      description: What the writer of the table is doing.
+                      enum:
+                      - Starting
+                      - Running
+                      - Waiting
+                      - Stopped
+                      - Unknown
+                      type: string
+                    topic:
+                      description: Name of the topic.
+                      maxLength: 249
+                      type: string
+                  required:
+                  - state
+                  - topic
+                  type: object
+                maxItems: 100
+                type: array
+                x-kubernetes-list-type: atomic
+              tablesRunning:
+                description: Running tables and all tables, such as 1/2.
+                maxLength: 16
+                type: string
+              updatedAt:
+                description: >-
+                  When the operator last changed the tables in this status. It is absent while
+                  the pod reports nothing.
+                format: date-time
+                type: string
+            type: object
+        required:
+        - spec
+        title: Capture
+        type: object
+        x-kubernetes-validations:
+        - message: >-
+            metadata.name must begin with a letter, contain only a-z, 0-9 and -, and have
+            at most 44 characters
+          rule: >-
+            self.metadata.name.matches('^[a-z]([-a-z0-9]*[a-z0-9])?$') &&
+            self.metadata.name.size() <= 44
+        - message: spec.clusterRef cannot change once the pod exists; create another Capture
+          rule: "!has(oldSelf.status) || !has(oldSelf.status.groupId) || self.spec.clusterRef == oldSelf.spec.clusterRef"
+        - message: spec.interval must be at most 12h
+          rule: "!has(self.spec.interval) || duration(self.spec.interval) <= duration('12h')"
+        - message: spec.catalog, spec.retention and spec.mode Latest need spec.format Iceberg
+          rule: "!has(self.spec.format) || self.spec.format == 'Iceberg' || (!has(self.spec.catalog) && !has(self.spec.retention) && (!has(self.spec.mode) || self.spec.mode == 'Append'))"
+        - message: spec.maintenance External needs spec.catalog, and excludes spec.retention
+          rule: "!has(self.spec.maintenance) || self.spec.maintenance != 'External' || (has(self.spec.catalog) && !has(self.spec.retention))"
+        - message: spec.retention needs spec.mode Append
+          rule: "!has(self.spec.retention) || !has(self.spec.mode) || self.spec.mode == 'Append'"
+        - message: spec.maxKeys needs spec.mode Latest
+          rule: "!has(self.spec.maxKeys) || (has(self.spec.mode) && self.spec.mode == 'Latest')"
+    served: true
+    storage: true
+    subresources:
+      status: {}
+---
 # The operator without the definitions, as rendered by the chart odradek-operator with default values.
 ---
 apiVersion: v1
@@ -5450,13 +6298,13 @@ rules:
   resources: [clusters, topics, groups]
   verbs: [get, list, watch, patch]
 - apiGroups: [odradek.dev]
-  resources: [teams, connects, connectors]
+  resources: [teams, connects, connectors, captures]
   verbs: [get, list, watch]
 - apiGroups: [odradek.dev]
   resources: [users]
   verbs: [get, list, watch, create, patch, delete]
 - apiGroups: [odradek.dev]
-  resources: [clusters/status, topics/status, groups/status, users/status, teams/status, connects/status, connectors/status]
+  resources: [clusters/status, topics/status, groups/status, users/status, teams/status, connects/status, connectors/status, captures/status]
   verbs: [patch]
 - apiGroups: [odradek.dev]
   resources: [clusters/finalizers, topics/finalizers, users/finalizers]
@@ -5687,10 +6535,10 @@ metadata:
     rbac.authorization.k8s.io/aggregate-to-edit: "true"
 rules:
 - apiGroups: [odradek.dev]
-  resources: [clusters, topics, groups, users, teams, connects, connectors]
+  resources: [clusters, topics, groups, users, teams, connects, connectors, captures]
   verbs: [get, list, watch]
 - apiGroups: [odradek.dev]
-  resources: [topics, groups, users, teams, connects, connectors]
+  resources: [topics, groups, users, teams, connects, connectors, captures]
   verbs: [create, update, patch, delete]
 - apiGroups: [odradek.dev]
   resources: [connects/scale]
@@ -5708,5 +6556,5 @@ metadata:
     rbac.authorization.k8s.io/aggregate-to-view: "true"
 rules:
 - apiGroups: [odradek.dev]
-  resources: [clusters, topics, groups, users, teams, connects, connectors]
+  resources: [clusters, topics, groups, users, teams, connects, connectors, captures]
   verbs: [get, list, watch]

@@ -54,7 +54,7 @@ spec:
     matchLabels:
       app.kubernetes.io/managed-by: odradek-operator
     matchExpressions:
-    - {key: app.kubernetes.io/component, operator: In, values: [console, schema-registry, rest-proxy]}
+    - {key: app.kubernetes.io/component, operator: In, values: [console, schema-registry, rest-proxy, capture]}
   podMetricsEndpoints:
   - port: metrics
     path: /metrics
@@ -63,6 +63,8 @@ spec:
       targetLabel: instance
     - sourceLabels: [__meta_kubernetes_pod_label_app_kubernetes_io_instance]
       targetLabel: odradek_cluster
+    - sourceLabels: [__meta_kubernetes_pod_label_odradek_dev_capture]
+      targetLabel: capture
 ---
 apiVersion: monitoring.coreos.com/v1
 kind: PodMonitor
@@ -501,6 +503,14 @@ spec:
       annotations:
         summary: "{{ $labels.kind }} {{ $labels.name }} in namespace {{ $labels.namespace }} does not become ready."
         runbook_url: docs/guides/alerts.md#odradekconnectnotready
+    - alert: OdradekCaptureNotReady
+      expr: max by (namespace, name) (odradek_operator_condition{kind="Capture",type="Reconciling",status="True"}) == 1
+      for: 15m
+      labels:
+        severity: warning
+      annotations:
+        summary: "Capture {{ $labels.name }} in namespace {{ $labels.namespace }} does not become ready."
+        runbook_url: docs/guides/alerts.md#odradekcapturenotready
     - alert: OdradekVolumeCannotGrow
       expr: max by (namespace, name) (odradek_operator_condition{type="AutoGrowReady",status="False"}) == 1
       for: 5m

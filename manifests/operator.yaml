@@ -29,13 +29,13 @@ rules:
   resources: [clusters, topics, groups]
   verbs: [get, list, watch, patch]
 - apiGroups: [odradek.dev]
-  resources: [teams, connects, connectors]
+  resources: [teams, connects, connectors, captures]
   verbs: [get, list, watch]
 - apiGroups: [odradek.dev]
   resources: [users]
   verbs: [get, list, watch, create, patch, delete]
 - apiGroups: [odradek.dev]
-  resources: [clusters/status, topics/status, groups/status, users/status, teams/status, connects/status, connectors/status]
+  resources: [clusters/status, topics/status, groups/status, users/status, teams/status, connects/status, connectors/status, captures/status]
   verbs: [patch]
 - apiGroups: [odradek.dev]
   resources: [clusters/finalizers, topics/finalizers, users/finalizers]
@@ -266,10 +266,10 @@ metadata:
     rbac.authorization.k8s.io/aggregate-to-edit: "true"
 rules:
 - apiGroups: [odradek.dev]
-  resources: [clusters, topics, groups, users, teams, connects, connectors]
+  resources: [clusters, topics, groups, users, teams, connects, connectors, captures]
   verbs: [get, list, watch]
 - apiGroups: [odradek.dev]
-  resources: [topics, groups, users, teams, connects, connectors]
+  resources: [topics, groups, users, teams, connects, connectors, captures]
   verbs: [create, update, patch, delete]
 - apiGroups: [odradek.dev]
   resources: [connects/scale]
@@ -287,5 +287,5 @@ metadata:
     rbac.authorization.k8s.io/aggregate-to-view: "true"
 rules:
 - apiGroups: [odradek.dev]
-  resources: [clusters, topics, groups, users, teams, connects, connectors]
+  resources: [clusters, topics, groups, users, teams, connects, connectors, captures]
   verbs: [get, list, watch]

@@ -5,6 +5,7 @@ mod brokers;
 mod console;
 mod page;
 mod summary;
+mod tables;
 pub(crate) mod terminal;
 #[cfg(test)]
 mod tests;

@@ -338,7 +338,7 @@ spec:
                         type: object
                         x-kubernetes-preserve-unknown-fields: true
                       env:
-                        description: Additional environment variables for the worker's container, as in a container.
+                        description: Additional environment variables for the main container, as in a container.
                         items:
                           properties:
                             name:

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! `spec.bucket` of a Cluster. Types and validation rules only.
+//! `spec.bucket` of a Cluster, and `spec.storage` of a Capture. Types and validation rules only.
 //!
 //! The patterns admit only values that the brokers accept, since a broker does not start with an invalid one. They also keep
 //! passwords out of the URLs, which every viewer of the Cluster can read.
@@ -11,15 +11,15 @@ use kube_derive::KubeSchema;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-/// A bucket for the older records of topics, and for backups.
+/// A bucket for the older records of topics and for backups, or for tables.
 #[derive(KubeSchema, Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 #[x_kube(
     validation = Rule::new("!has(self.kmsKeyId) || self.url.startsWith('s3://')").message("kmsKeyId needs an s3:// URL; in other clouds, make it the default key of the bucket")
 )]
 pub struct Bucket {
-    /// An existing bucket and an optional prefix: s3://BUCKET/PREFIX, gs://BUCKET/PREFIX or az://CONTAINER/PREFIX. It cannot
-    /// change once the brokers have been able to write there.
+    /// An existing bucket and an optional prefix: s3://BUCKET/PREFIX, gs://BUCKET/PREFIX or az://CONTAINER/PREFIX. In a
+    /// Cluster, it cannot change once the brokers have been able to write there.
     #[schemars(
         length(max = 255),
         regex(pattern = r"^(s3|gs|az)://[A-Za-z0-9][-A-Za-z0-9_.]{0,221}(/[-A-Za-z0-9_=][-A-Za-z0-9_=.]*)*/?$")
@@ -37,7 +37,7 @@ pub struct Bucket {
     )]
     pub endpoint: Option<String>,
 
-    /// Region of an S3 bucket. Defaults to AWS_REGION in the brokers' environment, or else to us-east-1.
+    /// Region of an S3 bucket. Defaults to AWS_REGION in the pod's environment, or else to us-east-1.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 63), regex(pattern = r"^[A-Za-z0-9][-A-Za-z0-9_.]*$"))]
     pub region: Option<String>,
@@ -47,7 +47,7 @@ pub struct Bucket {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub addressing_style: Option<AddressingStyle>,
 
-    /// Checksum with which an S3 server verifies uploads. By default the brokers use crc64nvme, and change to sha256 if the
+    /// Checksum with which an S3 server verifies uploads. Defaults to crc64nvme, or to sha256 if the
     /// server rejects or ignores it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub checksum: Option<UploadChecksum>,
@@ -59,13 +59,13 @@ pub struct Bucket {
     pub kms_key_id: Option<String>,
 
     /// Secret with the credentials, such as AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, GOOGLE_SERVICE_ACCOUNT_KEY, or
-    /// AZURE_STORAGE_ACCOUNT_KEY. A change of its content needs no restart. Without a Secret, the brokers use the workload
+    /// AZURE_STORAGE_ACCOUNT_KEY. A change of its content needs no restart. Without a Secret, the pods use the workload
     /// identity that template.serviceAccount sets up.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 253), regex(pattern = r"^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$"))]
     pub credentials_secret: Option<String>,
 
-    /// Secret whose ca.crt contains CAs that the brokers trust for the store, in addition to the public ones. A change of its
+    /// Secret whose ca.crt contains CAs to trust for the store, in addition to the public ones. A change of its
     /// content needs no restart.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 253), regex(pattern = r"^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$"))]

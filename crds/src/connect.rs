@@ -212,7 +212,7 @@ pub struct ConnectTemplate {
     pub pod: Option<WorkerPod>,
 }
 
-/// Additions to the workers' pods.
+/// Additions to the pods of a Connect or a Capture.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct WorkerPod {
@@ -223,7 +223,7 @@ pub struct WorkerPod {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 16), extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["name"]))]
     pub image_pull_secrets: Vec<ImagePullSecret>,
-    /// Additional environment variables for the worker's container, as in a container.
+    /// Additional environment variables for the main container, as in a container.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(schema_with = "schema::named_pod_list")]
     pub env: Vec<Value>,

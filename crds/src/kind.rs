@@ -22,12 +22,22 @@ pub enum Kind {
     Connect,
     /// A connector of a Connect.
     Connector,
+    /// Writes topics of a Cluster to tables.
+    Capture,
 }
 
 impl Kind {
     /// All kinds, in the order of their installation.
-    pub const ALL: [Self; 7] =
-        [Self::Cluster, Self::Topic, Self::Group, Self::User, Self::Team, Self::Connect, Self::Connector];
+    pub const ALL: [Self; 8] = [
+        Self::Cluster,
+        Self::Topic,
+        Self::Group,
+        Self::User,
+        Self::Team,
+        Self::Connect,
+        Self::Connector,
+        Self::Capture,
+    ];
 
     /// The kind with this value in the field `kind`. The caller has to check the API group.
     pub fn from_name(name: &str) -> Option<Self> {
@@ -44,6 +54,7 @@ impl Kind {
             Self::Team => "Team",
             Self::Connect => "Connect",
             Self::Connector => "Connector",
+            Self::Capture => "Capture",
         }
     }
 
@@ -57,6 +68,7 @@ impl Kind {
             Self::Team => "teams.odradek.dev",
             Self::Connect => "connects.odradek.dev",
             Self::Connector => "connectors.odradek.dev",
+            Self::Capture => "captures.odradek.dev",
         }
     }
 
@@ -75,6 +87,7 @@ impl Kind {
             Self::Team => "odtm",
             Self::Connect => "odcn",
             Self::Connector => "odctr",
+            Self::Capture => "odcp",
         }
     }
 }

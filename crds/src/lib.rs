@@ -20,6 +20,7 @@ pub mod access;
 pub mod audit;
 pub mod backup;
 pub mod bucket;
+pub mod capture;
 pub mod client_metrics;
 pub mod cluster;
 pub mod connect;
@@ -45,6 +46,7 @@ pub mod topic;
 mod truncation;
 pub mod user;
 
+pub use capture::{Capture, CaptureSpec, CaptureStatus};
 pub use cluster::{Cluster, ClusterSpec, ClusterStatus};
 pub use connect::{Connect, ConnectSpec, ConnectStatus};
 pub use connector::{Connector, ConnectorSpec, ConnectorStatus};

@@ -16,6 +16,8 @@ pub const REST_PROXY_PORT: i32 = 8082;
 pub const CONNECT_PORT: i32 = 8443;
 /// Port of the same API without TLS, on the loopback address of a pod: for probes and `kubectl port-forward`.
 pub const CONNECT_LOCAL_PORT: i32 = 8083;
+/// Port on which the pod of a Capture reports its tables to the operator.
+pub const CAPTURE_PORT: i32 = 8084;
 
 /// Label with the name of the Cluster.
 pub const CLUSTER_LABEL: &str = "odradek.dev/cluster";
@@ -27,6 +29,8 @@ pub const SCHEMA_REGISTRY_LABEL: &str = "odradek.dev/schema-registry";
 pub const REST_PROXY_LABEL: &str = "odradek.dev/rest-proxy";
 /// Label of the objects and pods of a Connect, with its name.
 pub const CONNECT_LABEL: &str = "odradek.dev/connect";
+/// Label of the objects and pods of a Capture, with its name.
+pub const CAPTURE_LABEL: &str = "odradek.dev/capture";
 /// Label of a Topic or Group that has lost a conflict. Unlike the status, it survives a restore from a backup.
 pub const CONFLICT_LABEL: &str = "odradek.dev/conflict";
 /// Label of the ConfigMap with the client files of a ServiceAccount. Its value is the name of the User.
@@ -298,6 +302,16 @@ pub fn connect_canary(connect: &str) -> String {
 /// DNS name of a worker's pod.
 pub fn connect_worker_host(connect: &str, namespace: &str, pod: &str) -> String {
     format!("{pod}.{connect}-connect.{namespace}.svc")
+}
+
+/// The Deployment, ServiceAccount and User of a Capture, and the Secret or ConfigMap of that User.
+pub fn capture(capture: &str) -> String {
+    format!("{capture}-capture")
+}
+
+/// The Secret with the token for the status page of a Capture's pod.
+pub fn capture_status_secret(capture: &str) -> String {
+    format!("{capture}-capture-status")
 }
 
 #[cfg(test)]

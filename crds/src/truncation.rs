@@ -12,7 +12,7 @@ use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::{
 use kube_core::CustomResourceExt as _;
 use serde_json::{Value, json};
 
-use crate::{Cluster, ClusterStatus, Connect, ConnectStatus, Connector, ConnectorStatus};
+use crate::{Capture, CaptureStatus, Cluster, ClusterStatus, Connect, ConnectStatus, Connector, ConnectorStatus};
 
 macro_rules! impl_truncated {
     ($resource:ty, $status:ty) => {
@@ -30,6 +30,7 @@ macro_rules! impl_truncated {
     };
 }
 
+impl_truncated!(Capture, CaptureStatus);
 impl_truncated!(Cluster, ClusterStatus);
 impl_truncated!(Connect, ConnectStatus);
 impl_truncated!(Connector, ConnectorStatus);

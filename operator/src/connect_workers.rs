@@ -128,9 +128,9 @@ struct ReadyWorkers {
 }
 
 impl ConnectWorkers {
-    /// A reader for the objects in the namespace of a Connect.
-    pub(crate) fn reader(&self, connect: &Connect, client: &Client) -> Reader {
-        Reader::new(client.clone(), connect.namespace().unwrap_or_default(), self.objects.clone())
+    /// A reader for the objects in the namespace of a Connect or a Capture.
+    pub(crate) fn reader(&self, resource: &impl ResourceExt, client: &Client) -> Reader {
+        Reader::new(client.clone(), resource.namespace().unwrap_or_default(), self.objects.clone())
     }
 
     /// What the workers have reported last; `None` if this process has not reached them yet.

@@ -18,7 +18,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use k8s_openapi::jiff::Timestamp;
 use kube::Client;
 use kube::runtime::events::{Event, EventType, Recorder, Reporter};
-use odradek_crds::{Cluster, Connect, Connector, Group, Team, Topic, User};
+use odradek_crds::{Capture, Cluster, Connect, Connector, Group, Team, Topic, User};
 use odradek_plan::OPERATOR;
 use odradek_plan::cluster::operator_settings::OperatorSettings;
 use odradek_plan::kafka::Kafka;
@@ -75,6 +75,8 @@ pub struct Context {
     pub connects: Cache<Connect>,
     /// The Connectors of all watched namespaces.
     pub connectors: Cache<Connector>,
+    /// The Captures of all watched namespaces, without the fields that `controllers/cached.rs` removes.
+    pub captures: Cache<Capture>,
     /// Client of the workers of Connects.
     pub connect_workers: ConnectWorkers,
     /// The growth of namespaces with limits.
@@ -125,6 +127,7 @@ impl Context {
             teams: Cache::default(),
             connects: Cache::default(),
             connectors: Cache::default(),
+            captures: Cache::default(),
             connect_workers: ConnectWorkers::default(),
             grants: Grants::default(),
             acl_changes: AclChanges::default(),
@@ -147,6 +150,7 @@ impl Context {
             teams: self.teams.clone(),
             connects: self.connects.clone(),
             connectors: self.connectors.clone(),
+            captures: self.captures.clone(),
         });
     }
 

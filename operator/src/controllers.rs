@@ -47,7 +47,7 @@ use crate::managed::{self, Reconcile};
 use crate::metrics::Metrics;
 use crate::reconcile_error::ReconcileError;
 use crate::triggers::{self, ChangeTracker, NamespacedName};
-use crate::{cluster, connect, connector, team, unreadable, user};
+use crate::{capture, cluster, connect, connector, team, unreadable, user};
 
 /// Maximum number of concurrent reconciliations of Clusters. Each makes about 20 calls and mostly waits. One namespace gets
 /// at most half of them.
@@ -129,6 +129,7 @@ pub async fn run(scope: Scope, context: Arc<Context>) {
             Kind::Team => controllers.spawn(run_teams(scope, own)),
             Kind::Connect => controllers.spawn(run_connects(scope, own)),
             Kind::Connector => controllers.spawn(run_connectors(scope, own)),
+            Kind::Capture => controllers.spawn(run_captures(scope, own)),
         };
     }
     controllers.join_all().await;
@@ -251,6 +252,24 @@ async fn run_connectors(scope: Scope, context: Arc<Context>) {
             Box::pin(async move { connector::reconcile(&resource, &context, &api_calls).await })
         });
     tokio::join!(reconciliations, connector::sweep::run(scope.namespace(), Arc::clone(&context)));
+}
+
+async fn run_captures(scope: Scope, context: Arc<Context>) {
+    let (store, mut queue) = watch(capture::KIND, &scope, &context, &context.captures, |_| {});
+    queue.push(related::<Pod, _>(&scope, &context, names::CAPTURE_LABEL));
+    let is_routine = |_: &_| false;
+    work(capture::KIND, CLUSTER_CONCURRENCY, &context, store, queue, is_routine, move |resource, context| {
+        let scope = scope.clone();
+        Box::pin(async move {
+            let key = odradek_plan::capture::validate::cluster_key(&resource);
+            if referenced_cluster(&key, &scope, &context).await.is_none() {
+                return Ok(Action::requeue(ERROR_RETRY));
+            }
+            let cluster = context.clusters.get(&key);
+            capture::reconcile(&resource, cluster.as_ref().and_then(|cached| cached.0.as_ref().ok()), &context).await
+        })
+    })
+    .await;
 }
 
 /// Reconciles the resources whose keys the queue yields, at most `concurrency` at a time. A resource that cannot be

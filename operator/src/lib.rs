@@ -14,6 +14,7 @@ pub mod backoff;
 pub mod broker_access;
 pub mod caches;
 pub mod calls;
+pub mod capture;
 pub mod cluster;
 pub mod connect;
 pub mod connect_workers;

@@ -308,7 +308,7 @@ spec:
                     type: string
                   caSecret:
                     description: |-
-                      Secret whose ca.crt contains CAs that the brokers trust for the store, in addition to the public ones. A change of its
+                      Secret whose ca.crt contains CAs to trust for the store, in addition to the public ones. A change of its
                       content needs no restart.
                     maxLength: 253
                     minLength: 1
@@ -323,7 +323,7 @@ spec:
                   credentialsSecret:
                     description: |-
                       Secret with the credentials, such as AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, GOOGLE_SERVICE_ACCOUNT_KEY, or
-                      AZURE_STORAGE_ACCOUNT_KEY. A change of its content needs no restart. Without a Secret, the brokers use the workload
+                      AZURE_STORAGE_ACCOUNT_KEY. A change of its content needs no restart. Without a Secret, the pods use the workload
                       identity that template.serviceAccount sets up.
                     maxLength: 253
                     minLength: 1
@@ -353,15 +353,15 @@ spec:
                     type: string
                   region:
                     description: >-
-                      Region of an S3 bucket. Defaults to AWS_REGION in the brokers' environment, or
+                      Region of an S3 bucket. Defaults to AWS_REGION in the pod's environment, or
                       else to us-east-1.
                     maxLength: 63
                     pattern: ^[A-Za-z0-9][-A-Za-z0-9_.]*$
                     type: string
                   url:
                     description: |-
-                      An existing bucket and an optional prefix: s3://BUCKET/PREFIX, gs://BUCKET/PREFIX or az://CONTAINER/PREFIX. It cannot
-                      change once the brokers have been able to write there.
+                      An existing bucket and an optional prefix: s3://BUCKET/PREFIX, gs://BUCKET/PREFIX or az://CONTAINER/PREFIX. In a
+                      Cluster, it cannot change once the brokers have been able to write there.
                     maxLength: 255
                     pattern: >-
                       ^(s3|gs|az)://[A-Za-z0-9][-A-Za-z0-9_.]{0,221}(/[-A-Za-z0-9_=][-A-Za-z0-9_=.]*)*/?$

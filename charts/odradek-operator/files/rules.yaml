@@ -409,6 +409,14 @@ groups:
     annotations:
       summary: "{{ $labels.kind }} {{ $labels.name }} in namespace {{ $labels.namespace }} does not become ready."
       runbook_url: docs/guides/alerts.md#odradekconnectnotready
+  - alert: OdradekCaptureNotReady
+    expr: max by (namespace, name) (odradek_operator_condition{kind="Capture",type="Reconciling",status="True"}) == 1
+    for: 15m
+    labels:
+      severity: warning
+    annotations:
+      summary: "Capture {{ $labels.name }} in namespace {{ $labels.namespace }} does not become ready."
+      runbook_url: docs/guides/alerts.md#odradekcapturenotready
   - alert: OdradekVolumeCannotGrow
     expr: max by (namespace, name) (odradek_operator_condition{type="AutoGrowReady",status="False"}) == 1
     for: 5m

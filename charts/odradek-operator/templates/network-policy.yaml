@@ -22,8 +22,8 @@ spec:
   - to: {{ toJson . }}
   # DNS, whose server may run on the node. OpenShift's servers listen on 5353.
   - ports: [{port: 53, protocol: UDP}, {port: 53, protocol: TCP}, {port: 5353, protocol: UDP}, {port: 5353, protocol: TCP}]
-  # The private listener and the HTTP port of brokers, and the REST API of Connect workers.
-  - ports: [{port: 9090, protocol: TCP}, {port: 9404, protocol: TCP}, {port: 8443, protocol: TCP}]
+  # The private listener and the HTTP port of brokers, the REST API of Connect workers, and the status page of Captures.
+  - ports: [{port: 9090, protocol: TCP}, {port: 9404, protocol: TCP}, {port: 8443, protocol: TCP}, {port: 8084, protocol: TCP}]
     to:
     - namespaceSelector: {}
       podSelector:

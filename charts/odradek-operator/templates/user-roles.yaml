@@ -23,11 +23,11 @@ metadata:
     {{- end }}
 rules:
 - apiGroups: [odradek.dev]
-  resources: [clusters, topics, groups, users, teams, connects, connectors]
+  resources: [clusters, topics, groups, users, teams, connects, connectors, captures]
   verbs: [get, list, watch]
 {{- if eq $role "tenant" }}
 - apiGroups: [odradek.dev]
-  resources: [topics, groups, users, teams, connects, connectors]
+  resources: [topics, groups, users, teams, connects, connectors, captures]
   verbs: [create, update, patch, delete]
 - apiGroups: [odradek.dev]
   resources: [connects/scale]

@@ -78,6 +78,7 @@ fn by_operator(kind: Kind, resource: Value) -> serde_json::Result<Vec<Validation
             odradek_plan::team::validate(&serde_json::from_value(resource)?, &state).err().unwrap_or_default()
         }
         Kind::Connect => odradek_plan::connect::validate::check_fields(&serde_json::from_value(resource)?),
+        Kind::Capture => odradek_plan::capture::validate::check_fields(&serde_json::from_value(resource)?),
         // Only the workers can validate its settings.
         Kind::Connector => Vec::new(),
     })

@@ -97,6 +97,8 @@ pub(crate) struct Status {
     pub(crate) connector_name: Option<String>,
     pub(crate) observed_restart: Option<String>,
     pub(crate) tasks_running: Option<String>,
+    pub(crate) tables_running: Option<String>,
+    pub(crate) tables: Vec<Table>,
     pub(crate) conditions: Vec<Condition>,
 }
 
@@ -239,4 +241,21 @@ pub(crate) struct Preview {
     /// The brokers after all moves.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(crate) after: Vec<BrokerLoad>,
+}
+
+/// A table of a Capture.
+#[derive(Clone, Debug, Default, PartialEq, Deserialize, Serialize)]
+#[serde(default, rename_all = "camelCase")]
+pub(crate) struct Table {
+    pub(crate) topic: String,
+    pub(crate) state: String,
+    pub(crate) reason: Option<String>,
+    pub(crate) location: Option<String>,
+    pub(crate) last_commit: Option<String>,
+    pub(crate) lag: Option<i64>,
+    pub(crate) bad_records: Option<i64>,
+    pub(crate) last_bad_record: Option<String>,
+    pub(crate) last_gap: Option<String>,
+    pub(crate) last_divergence: Option<String>,
+    pub(crate) maintenance_error: Option<String>,
 }

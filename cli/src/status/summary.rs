@@ -4,7 +4,7 @@
 use odradek_crds::Kind;
 use serde::Serialize;
 
-use crate::kubectl::resource::{self, Automatic, Backup, Broker, Rebalance, Resource, Rollout};
+use crate::kubectl::resource::{self, Automatic, Backup, Broker, Rebalance, Resource, Rollout, Table};
 
 /// Reason of the condition `Ready` until the operator has processed the spec.
 const NOT_RECONCILED: &str = "NotReconciled";
@@ -61,6 +61,11 @@ pub(super) struct Summary {
     /// Running and all tasks of a Connector.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) tasks_running: Option<String>,
+    /// Running and all tables of a Capture.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) tables_running: Option<String>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(super) tables: Vec<Table>,
     pub(super) conditions: Vec<Condition>,
 }
 
@@ -130,6 +135,8 @@ impl Summary {
             workers_ready: status.workers_ready,
             state: status.state,
             tasks_running: status.tasks_running,
+            tables_running: status.tables_running,
+            tables: status.tables,
             conditions,
         }
     }

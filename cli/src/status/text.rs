@@ -7,9 +7,9 @@ use std::fmt::Write as _;
 use jiff::Timestamp;
 use odradek_crds::Kind;
 
-use super::brokers;
 use super::page::{BOLD, Format, Health, PLAIN, Page, number};
 use super::summary::{NOT_OBSERVED, Summary};
+use super::{brokers, tables};
 use crate::kubectl::resource::{Automatic, Preview, Rebalance, Rollout};
 use crate::output::{duration, size};
 
@@ -36,6 +36,7 @@ pub(super) fn render(summary: &Summary, now: Timestamp, format: Format) -> Strin
         page.end_line();
         page.wrapped(PLAIN, 0, &format!("{title}: {url}"));
     }
+    tables::write(&mut page, summary);
     write_backup(&mut page, summary);
     let (rollout, rebalance) = (summary.running_rollout(), summary.running_rebalance());
     if rollout.is_some() || rebalance.is_some() {
@@ -95,6 +96,7 @@ fn headline(page: &mut Page, summary: &Summary) {
             title.extend(summary.state.iter().map(|state| format!(", {state}")));
             title.extend(summary.tasks_running.iter().map(|tasks| format!(", {tasks} tasks running")));
         }
+        Kind::Capture => title.extend(summary.tables_running.iter().map(|tables| format!(", {tables} tables running"))),
         Kind::Topic | Kind::Group | Kind::User | Kind::Team => {}
     }
     page.wrapped(BOLD, 0, &title);

@@ -26,9 +26,11 @@ const FIELDS: &str = "
     settings size sizeLimit start startTime startedAt state status storageClassName subPath superUsers target targetPort
     tasksRunning teams time timeZone topicId topicName topics topologyKey transactionalIds type uid unfinished
     unprotectedTopics updateRevision userNameClaim userNamePrefix username users values version volume volumeMode
-    volumeName whenUnsatisfiable windowEnd windowStart worker workersReady zone zones log-level";
+    volumeName whenUnsatisfiable windowEnd windowStart worker workersReady zone zones log-level
+    from interval lastCommit lastGap maintenance onBadRecord retention tablesRunning topic updatedAt";
 /// Fields with a URL, which stays without its account and its query.
-const URL_FIELDS: &str = "endpoint issuer jwksUri mavenRepository otlpEndpoint path proxy publicUrl url";
+const URL_FIELDS: &str =
+    "endpoint issuer jwksUri location mavenRepository otlpEndpoint path proxy publicUrl tokenUrl url";
 /// Maps of labels or of amounts, which stay as they are.
 const KEPT_MAPS: &str =
     "allocatable allocatedResources capacity labels limits matchLabels nodeSelector requests selector";
@@ -49,9 +51,13 @@ fn is_in(list: &str, name: &str) -> bool {
 /// Removes from an object what the lists do not allow. Adds the removed secrets to `secrets`, so that they are also
 /// found in logs and events.
 pub(super) fn filter(object: &mut Value, secrets: &mut KnownSecrets) {
-    // The messages about workers and connectors quote plugins, which in turn quote records.
+    // The messages about workers and connectors quote plugins, which in turn quote records. So does a Capture's reason.
     let kind = object["involvedObject"]["kind"].as_str().or(object["kind"].as_str()).and_then(Kind::from_name);
-    let runs_plugins = matches!(kind, Some(Kind::Connect | Kind::Connector));
+    let runs_plugins = matches!(kind, Some(Kind::Connect | Kind::Connector | Kind::Capture));
+    if kind == Some(Kind::Capture) {
+        let tables = object.pointer_mut("/status/tables").and_then(Value::as_array_mut).into_iter().flatten();
+        tables.filter_map(|table| table.get_mut("reason")).for_each(|reason| *reason = REMOVED.into());
+    }
     Filter { runs_plugins, secrets }.field("", object);
 }
 

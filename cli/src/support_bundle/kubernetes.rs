@@ -28,10 +28,12 @@ const CREATED_KINDS: [&str; 7] = [
     "networkpolicies",
 ];
 const BROKER_CONTAINER: &str = "kafka";
+const CAPTURE_CONTAINER: &str = "capture";
 const OPERATOR_CONTAINER: &str = "operator";
 /// The containers that run Odradek's own programs, which log no records. Sidecars and the plugins of Kafka Connect may
-/// log anything, so their logs are not collected.
-const OWN_CONTAINERS: [&str; 5] = [BROKER_CONTAINER, OPERATOR_CONTAINER, "console", "schema-registry", "rest-proxy"];
+/// log anything, so their logs are not collected. Neither is the log of a capture, which can quote a bad record.
+const OWN_CONTAINERS: [&str; 6] =
+    [BROKER_CONTAINER, OPERATOR_CONTAINER, CAPTURE_CONTAINER, "console", "schema-registry", "rest-proxy"];
 /// The port of the operator's metrics.
 const OPERATOR_PORT: i32 = 8080;
 /// Size of one log: the default number of lines with 1.6 KB each, four times the usual length.
@@ -68,13 +70,16 @@ impl Kubernetes<'_> {
         self.collector.add("kubernetes/versions.json", Content::json(&versions));
 
         let resources = self.resources().await;
-        let connects = resources.iter().filter(|resource| resource["kind"] == Kind::Connect.name());
-        let connects: Vec<&str> = connects.map(name_of).collect();
+        let exists =
+            |kind: Kind, name: &str| resources.iter().any(|of| of["kind"] == kind.name() && name_of(of) == name);
         let is_own = |object: &Value| {
             let label = |name: &str| object["metadata"]["labels"][name].as_str();
-            match label(names::CONNECT_LABEL) {
-                Some(connect) => connects.contains(&connect),
-                None => label(names::CLUSTER_LABEL).or(label("app.kubernetes.io/instance")) == Some(self.cluster),
+            match (label(names::CONNECT_LABEL), label(names::CAPTURE_LABEL)) {
+                (Some(connect), _) => exists(Kind::Connect, connect),
+                (None, Some(capture)) => exists(Kind::Capture, capture),
+                (None, None) => {
+                    label(names::CLUSTER_LABEL).or(label("app.kubernetes.io/instance")) == Some(self.cluster)
+                }
             }
         };
         let is_own_lease = |lease: &Value| {
@@ -140,7 +145,7 @@ impl Kubernetes<'_> {
                     connect["kind"] == Kind::Connect.name()
                         && name_of(connect) == text_at(resource, "/spec/connectRef/name")
                 }),
-                Kind::Topic | Kind::Group | Kind::User | Kind::Team | Kind::Connect => {
+                Kind::Topic | Kind::Group | Kind::User | Kind::Team | Kind::Connect | Kind::Capture => {
                     let namespace = text_at(resource, "/spec/clusterRef/namespace");
                     text_at(resource, "/spec/clusterRef/name") == self.cluster
                         && (namespace.is_empty() || namespace == text_at(resource, "/metadata/namespace"))
@@ -194,6 +199,9 @@ impl Kubernetes<'_> {
         let (kubectl, directory) =
             (self.kubectl.in_namespace(namespace), format!("kubernetes/pods/{namespace}/{name}"));
         self.http_pages(&kubectl, pod, container, &directory).await;
+        if container == CAPTURE_CONTAINER {
+            return;
+        }
 
         let has_restarted = items_at(pod, "/status/containerStatuses")
             .any(|status| status["name"] == container && status["restartCount"].as_i64() > Some(0));

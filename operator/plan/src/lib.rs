@@ -11,6 +11,7 @@
 
 pub mod audit;
 pub mod balancing;
+pub mod capture;
 pub mod certificates;
 mod client_pod;
 pub mod cluster;

@@ -89,8 +89,8 @@ pub(crate) fn explain_budget(error: CallError) -> Result<PhaseFailure, CallError
 }
 
 fn too_large() -> PhaseFailure {
-    let message = "the pods, StatefulSets and Secrets of the Connects in this namespace need more memory than the \
-                   operator can spare; reduce their number or their size";
+    let message = "the pods, StatefulSets and Secrets of the Connects and Captures in this namespace need more memory \
+                   than the operator can spare; reduce their number or their size";
     PhaseFailure { reason: "ObjectsTooLarge", message: message.into(), stalled: false }
 }
 

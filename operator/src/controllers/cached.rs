@@ -2,8 +2,8 @@
 //! Bounds the memory of the caches, whatever the resources contain.
 //!
 //! Topics, Groups and Users come in thousands, and each reconciliation reads its resource again. Their caches therefore keep only
-//! the few fields that triggers, conflicts and metrics need. The other kinds are cached whole, and each namespace has a budget
-//! for large ones.
+//! the few fields that triggers, conflicts and metrics need. The same holds for Teams and Captures. The other kinds are cached
+//! whole, and each namespace has a budget for large ones.
 
 use std::collections::HashMap;
 use std::fmt::Debug;
@@ -15,7 +15,7 @@ use kube::api::ObjectMeta;
 use kube::core::DeserializeGuard;
 use kube::core::error_boundary::InvalidObject;
 use kube::runtime::watcher::Event;
-use odradek_crds::{Cluster, Connect, Connector, Group, Team, Topic, User, names};
+use odradek_crds::{Capture, Cluster, Connect, Connector, Group, Team, Topic, User, names};
 use odradek_model::{DEAD_LETTER_TOPIC, TopicName};
 use odradek_plan::managed::settings::is_shortened;
 use parking_lot::Mutex;
@@ -90,11 +90,29 @@ impl Cached for Team {
     }
 }
 
+impl Cached for Capture {
+    fn reduce(&mut self) -> bool {
+        let spec = &mut self.spec;
+        (spec.topics, spec.restart, spec.resume, spec.acls) = (Vec::new(), Vec::new(), Vec::new(), Vec::new());
+        (spec.resources, spec.template) = (None, None);
+        if let Some(status) = &mut self.status {
+            status.tables = Vec::new();
+            // An alert needs `Reconciling` too.
+            status.conditions.retain(|of| ["Ready", "Reconciling", "Stalled", "Paused"].contains(&of.type_.as_str()));
+            status.conditions.iter_mut().for_each(|condition| condition.message = String::new());
+        }
+        reduce(&mut self.metadata, None);
+        true
+    }
+}
+
 fn reduce(metadata: &mut ObjectMeta, conditions: Option<&mut Vec<Condition>>) {
     // A change of any annotation triggers a reconciliation, for which a hash is enough.
     metadata.annotations = metadata.annotations.take().map(|all| [(hash(&all).to_string(), String::new())].into());
     if let Some(labels) = &mut metadata.labels {
-        labels.retain(|name, _| [names::CONNECT_LABEL, names::CONFLICT_LABEL].contains(&name.as_str()));
+        labels.retain(|name, _| {
+            [names::CONNECT_LABEL, names::CAPTURE_LABEL, names::CONFLICT_LABEL].contains(&name.as_str())
+        });
     }
     metadata.labels.take_if(|labels| labels.is_empty());
     let own = metadata.finalizers.take().into_iter().flatten().find(|name| name == names::FINALIZER);

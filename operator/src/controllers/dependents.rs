@@ -18,7 +18,7 @@ use odradek_plan::connect::revision::given_secrets;
 use odradek_plan::kafka::ClusterKey;
 use odradek_plan::managed::limits;
 use odradek_plan::managed::resource::{self, ManagedResource};
-use odradek_plan::{connect, group, team, user};
+use odradek_plan::{capture, connect, group, team, user};
 
 use crate::caches::Cache;
 use crate::cluster;
@@ -70,6 +70,7 @@ pub(super) fn of_clusters(context: Arc<Context>) -> impl FnMut(&Event<Deserializ
                 context.users.trigger(|user| belongs_to(user, &key));
                 context.teams.trigger(|of| team::cluster_key(of) == key);
                 context.connects.trigger(|of| connect::validate::cluster_key(of) == key);
+                context.captures.trigger(|of| capture::validate::cluster_key(of) == key);
             }
             let concerns_all = differs(|hashes| hashes.for_all_topics);
             trigger_managed(&context.topics, &key, concerns_all);
@@ -149,7 +150,8 @@ fn trigger_rivals<K: ManagedResource>(cache: &Cache<K>, changed: &BTreeMap<Strin
     cache.trigger(|other| changed.get(other.fields().name).is_some_and(|ranks| has_rival(ranks, &managed_rank(other))));
 }
 
-/// Triggers the other Users with the same name, the Connect of a User, and the revocations once a User no longer needs its name.
+/// Triggers the other Users with the same name, the Connect or Capture of a User, and the revocations once a User no longer
+/// needs its name.
 pub(super) fn of_users(context: Arc<Context>) -> impl FnMut(&Event<DeserializeGuard<User>>) + Send {
     use user::validate::{base_name, claim, cluster_key};
     let rank = |of: &User| Rank {
@@ -166,6 +168,11 @@ pub(super) fn of_users(context: Arc<Context>) -> impl FnMut(&Event<DeserializeGu
             && user.labels().contains_key(names::CONNECT_LABEL)
         {
             context.connects.trigger(|of| of.namespace() == user.namespace());
+        }
+        if let Event::Apply(user) | Event::Delete(user) = event
+            && let Some(owner) = user.labels().get(names::CAPTURE_LABEL)
+        {
+            context.captures.trigger(|of| of.namespace() == user.namespace() && of.name_any() == *owner);
         }
         let changed = by_name(by_rank.changes(event, |user| user.0.as_ref().ok().map(rank)));
         if !changed.is_empty() {
@@ -243,7 +250,7 @@ fn has_rival(ranks: &[Rank], own: &Rank) -> bool {
     ranks.iter().any(|rank| rank.cluster == own.cluster && rank.uid != own.uid)
 }
 
-/// Triggers the Clusters, Users and Connects that read a Secret. After a list all of them, since changes may have been missed.
+/// Triggers the resources that read a Secret. After a list all of them, since changes may have been missed. Captures are polled anyway.
 pub(super) fn of_secrets(event: &Event<PartialObjectMeta<Secret>>, context: &Context) {
     let secret = match event {
         _ if context.planted.has(PlantedBug::SecretsNotWatched) => return,
@@ -259,6 +266,11 @@ pub(super) fn of_secrets(event: &Event<PartialObjectMeta<Secret>>, context: &Con
     let (namespace, name) = (&secret.metadata.namespace, &secret.name_any());
     context.connects.trigger(|of| {
         of.metadata.namespace == *namespace && (given_secrets(of).contains(name) || own_secrets(of).contains(name))
+    });
+    context.captures.trigger(|of| {
+        let own = || [names::capture(&of.name_any()), names::capture_status_secret(&of.name_any())];
+        of.metadata.namespace == *namespace
+            && (capture::secrets::names(of).contains(name.as_str()) || own().contains(name))
     });
     let is_reader = |cluster: &Cluster| cluster.metadata.namespace == *namespace && reads(cluster, secret);
     check_certificates(context, is_reader);

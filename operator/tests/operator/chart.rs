@@ -268,7 +268,7 @@ fn the_network_policy_lets_the_operator_reach_brokers_and_workers() {
     assert_eq!(spec["policyTypes"], json!(["Ingress", "Egress"]));
     assert_eq!(spec["ingress"][0]["from"][0]["ipBlock"]["cidr"], "10.1.0.0/16");
     assert_eq!(spec["egress"][0]["to"][0]["ipBlock"]["cidr"], "10.0.0.1/32");
-    let ports = [names::PRIVATE_PORT, names::HTTP_PORT, names::CONNECT_PORT]
+    let ports = [names::PRIVATE_PORT, names::HTTP_PORT, names::CONNECT_PORT, names::CAPTURE_PORT]
         .map(|port| json!({"port": port, "protocol": "TCP"}));
     assert_eq!(spec["egress"][2]["ports"], json!(ports));
 }

@@ -638,6 +638,21 @@ tests:
         summary: Connector bad in namespace shop does not become ready.
         runbook_url: docs/guides/alerts.md#odradekconnectnotready
 
+- name: one Capture has no pod, and another one is ready
+  interval: 1m
+  input_series:
+  - {series: 'odradek_operator_condition{kind="Capture",namespace="shop",name="bad",type="Reconciling",status="True"}', values: 1x20}
+  - {series: 'odradek_operator_condition{kind="Capture",namespace="shop",name="good",type="Reconciling",status="False"}', values: 1x20}
+  alert_rule_test:
+  - {alertname: OdradekCaptureNotReady, eval_time: 14m, exp_alerts: []}
+  - alertname: OdradekCaptureNotReady
+    eval_time: 15m
+    exp_alerts:
+    - exp_labels: {severity: warning, namespace: shop, name: bad}
+      exp_annotations:
+        summary: Capture bad in namespace shop does not become ready.
+        runbook_url: docs/guides/alerts.md#odradekcapturenotready
+
 - name: Topics fail, Clusters are reconciled, and the last User was deleted
   interval: 1m
   input_series:

@@ -7,7 +7,8 @@ use anyhow::{Context as _, Result, anyhow, bail, ensure};
 use k8s_openapi::ByteString;
 use k8s_openapi::api::core::v1::Secret;
 use odradek_convert::schema;
-use odradek_crds::{Cluster, GROUP, Group, Kind, Topic, User, VERSION};
+use odradek_crds::capture::ValueFormat;
+use odradek_crds::{Capture, Cluster, GROUP, Group, Kind, Topic, User, VERSION};
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
@@ -37,6 +38,8 @@ pub(in crate::dev) struct Resources {
     skipped: BTreeSet<String>,
     /// Kinds and names of the Connects and Connectors, which do not run here.
     of_connect: Vec<String>,
+    /// The Captures, whose buckets are out of reach here.
+    captures: Vec<Capture>,
     /// Names of the Users whose Secret with the password is not in the files.
     without_secret: Vec<String>,
 }
@@ -97,6 +100,7 @@ impl Resources {
                         .of_connect
                         .push(format!("{kind} {}", document["metadata"]["name"].as_str().unwrap_or_default()));
                 }
+                Some(Kind::Capture) => resources.captures.push(typed(source, document)?.resource),
                 None => resources.secrets.push(secret(typed(source, document)?)),
             }
         }
@@ -129,7 +133,7 @@ impl Resources {
                 self.of_connect.join(", ")
             )
         });
-        skipped.into_iter().chain(of_connect).chain(generated).collect()
+        skipped.into_iter().chain(of_connect).chain(self.captures.iter().map(capture_note)).chain(generated).collect()
     }
 
     /// The Secret with this name.
@@ -139,6 +143,21 @@ impl Resources {
         };
         self.secrets.iter().map(|found| &found.resource).find(is_wanted)
     }
+}
+
+/// Records from a laptop must not reach the tables of production, so a Capture does not run. The note has the local equivalent.
+fn capture_note(capture: &Capture) -> String {
+    let options = capture.spec.topics.iter().map(|topic| match topic.value.unwrap_or_default() {
+        ValueFormat::Registry => format!("--capture {}", topic.name),
+        ValueFormat::Json => format!("--capture {}:json", topic.name),
+        ValueFormat::Bytes => format!("--capture {}:bytes", topic.name),
+    });
+    format!(
+        "skipped Capture {}: odradek dev does not write to {}; for tables in a local directory, pass {}",
+        capture.metadata.name.as_deref().unwrap_or_default(),
+        capture.spec.storage.url,
+        options.collect::<Vec<_>>().join(" ")
+    )
 }
 
 /// The namespace in which Topics, Groups and Users expect their Cluster, if they name only one. On Kubernetes, Argo CD or

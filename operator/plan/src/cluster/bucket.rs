@@ -259,7 +259,7 @@ pub fn awaits_probe(condition: &NewCondition) -> bool {
 
 /// The words of a message without request ids, times and durations, which differ with each probe. These are the words with a
 /// digit, except for URLs and for small numbers such as an HTTP status or a broker id.
-fn stable_words(message: &str) -> impl Iterator<Item = &str> {
+pub(crate) fn stable_words(message: &str) -> impl Iterator<Item = &str> {
     let words = message.split([' ', '<', '>', '(', ')', '"', ',', ';']).map(|word| word.trim_end_matches(':'));
     words.filter(|word| {
         let digits = word.bytes().filter(u8::is_ascii_digit).count();

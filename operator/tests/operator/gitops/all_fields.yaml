@@ -322,3 +322,74 @@ spec:
   paused: false
   clientPrefixes: [history.producer., history.consumer.]
   config: {port: 3306, snapshot: false, password: "${secret:/secrets/first:password}"}
+---
+apiVersion: odradek.dev/v1alpha1
+kind: Capture
+metadata:
+  name: all
+spec:
+  clusterRef: {name: all, namespace: all-fields-server-side}
+  listener: clients
+  paused: false
+  topics: [{name: orders, value: Registry}, {name: logs, value: Json}]
+  format: Iceberg
+  mode: Latest
+  maxKeys: 1000
+  interval: 30s
+  onBadRecord: Keep
+  maintenance: Own
+  groupId: lake
+  restart: [{topicId: 3u5Ke7bcQ4S1RZJ0PYzwkQ, from: Beginning}]
+  resume: [{topic: orders, partition: 0, from: 200, to: 0}]
+  storage:
+    url: s3://lake/shop/
+    endpoint: https://store.example.com
+    region: eu-central-1
+    addressingStyle: path
+    checksum: sha256
+    kmsKeyId: alias/lake
+    credentialsSecret: lake
+    caSecret: lake-ca
+    proxy: http://proxy.example.com:3128
+  catalog:
+    url: https://catalog.example.com/
+    namespace: shop.raw
+    warehouse: lake
+    caSecret: catalog-ca
+    oauth:
+      clientId: capture
+      clientSecret: {name: catalog, key: secret}
+      tokenUrl: https://login.example.com/token
+      scope: catalog
+  acls:
+  - {type: allow, host: "*", resource: {type: topic, name: shop_, patternType: prefix}, operations: [Read]}
+  resources:
+    requests: {cpu: "0.5", memory: 1024Mi}
+    limits: {cpu: 2, memory: 1.5Gi}
+  template:
+    serviceAccount:
+      metadata: {labels: {team: a}, annotations: {example.com/role: lake}}
+    pod:
+      metadata: {labels: {team: a}, annotations: {example.com/owner: a}}
+      nodeSelector: {pool: etl}
+      tolerations: [{key: pool, operator: Equal, value: etl, effect: NoExecute, tolerationSeconds: 0}]
+      priorityClassName: low
+      affinity: {nodeAffinity: {}}
+      topologySpreadConstraints: [{maxSkew: 1, topologyKey: example.com/zone, whenUnsatisfiable: ScheduleAnyway}]
+      imagePullSecrets: [{name: registry}]
+      securityContext: {fsGroup: 2000}
+      env: [{name: TZ, value: UTC}]
+---
+apiVersion: odradek.dev/v1alpha1
+kind: Capture
+metadata:
+  name: others
+spec:
+  clusterRef: {name: all}
+  topics: [{name: orders}]
+  retention: 90d
+  storage: {url: gs://lake}
+  catalog:
+    url: https://catalog.example.com
+    namespace: shop
+    token: {name: catalog, key: token}

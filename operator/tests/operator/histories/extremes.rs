@@ -176,6 +176,9 @@ impl Extreme {
                 json!({"clusterRef": cluster, "replicas": 0, "groupId": name, "config": within_limits})
             }
             Kind::Connector => json!({"connectRef": {"name": CONNECT}, "class": "Sink"}),
+            Kind::Capture => {
+                json!({"clusterRef": cluster, "topics": [{"name": name, "value": "Bytes"}], "storage": {"url": "s3://lake"}})
+            }
             Kind::Group | Kind::Cluster => json!({"clusterRef": cluster}),
         };
         let metadata = json!({"name": name, "labels": {HOSTILE: ""}});

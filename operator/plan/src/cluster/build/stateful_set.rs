@@ -61,7 +61,7 @@ const RESTORE_ANNOTATION: &str = "odradek.dev/restore-source";
 /// Begins the source of an image that a version determined.
 pub const VERSION_SOURCE: &str = "version ";
 /// Lifetime of the pod's token. The kubelet replaces it in time.
-const TOKEN_SECONDS: i64 = 3600;
+pub(crate) const TOKEN_SECONDS: i64 = 3600;
 /// Uid and gid of the image's non-root user.
 const USER: i64 = 65532;
 /// Time for a controlled shutdown: leaderships move, requests in flight finish, and logs are flushed.
@@ -521,7 +521,7 @@ pub(crate) fn field(path: &str) -> ObjectFieldSelector {
     ObjectFieldSelector { field_path: path.into(), ..ObjectFieldSelector::default() }
 }
 
-pub(super) fn probe(path: &str, port: i32, period_seconds: i32, failure_threshold: i32) -> Probe {
+pub(crate) fn probe(path: &str, port: i32, period_seconds: i32, failure_threshold: i32) -> Probe {
     Probe {
         http_get: Some(HTTPGetAction {
             path: Some(path.into()),
