@@ -24,8 +24,9 @@ use serde_json::{Value, json};
 use crate::support::plain_install::install;
 use crate::support::{Requests, TestEnvironment, cluster_condition, small_cluster, until};
 
-/// The resources that the operator writes for a service or a Connect.
-const WRITTEN_RESOURCES: [&str; 15] = [
+/// The resources that the operator writes for a service, a Connect or a Capture.
+const WRITTEN_RESOURCES: [&str; 16] = [
+    "captures",
     "connects",
     "statefulsets",
     "pods",

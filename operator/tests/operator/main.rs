@@ -6,6 +6,7 @@
 
 mod bucket;
 mod bucket_restores;
+mod captures;
 mod certificates;
 mod chart;
 mod clusters;

@@ -140,7 +140,12 @@ fn a_command_of_exec_finds_everything_applied() {
         let arguments = ["dev", "--listen", "127.0.0.1:0", "-f", &path, "--output", "json", "--exec", "--"];
         run(&[&arguments[..], &[BINARY, "topic", "list"]].concat())
     };
-    let output = exec(TOPIC);
+    let capture = std::fs::read_to_string(checkout().join("manifests/capture.yaml")).unwrap();
+    let output = exec(&format!("{TOPIC}---\n{capture}"));
+    crate::assert_has(
+        &String::from_utf8_lossy(&output.stderr),
+        "for tables in a local directory, pass --capture orders",
+    );
     let text = String::from_utf8(output.stdout).unwrap();
     assert!(text.lines().last().unwrap().starts_with("orders "), "{text}");
 

@@ -7,6 +7,7 @@ mod backup;
 mod balancing;
 mod bucket;
 mod build_expected;
+mod capture;
 mod connect;
 mod connect_worker;
 mod connectors;

@@ -41,6 +41,9 @@ const OBJECTS: &str = "
 {apiVersion: odradek.dev/v1alpha1, kind: Connector, metadata: {name: sink}, spec: {connectRef: {name: etl}, class: a.Sink,
   config: {topics: orders, connection.password: planted-database, url: 'https://hooks/planted-hook', pin: 918273645}}}
 ---
+{apiVersion: odradek.dev/v1alpha1, kind: Capture, metadata: {name: lake}, spec: {clusterRef: {name: c}, topics: [{name: orders}],
+  storage: {url: 's3://lake/shop'}, template: {pod: {env: [{name: HTTPS_PROXY, value: planted-proxy}]}}}}
+---
 {apiVersion: v1, kind: ConfigMap, data: {client.properties: planted-file}, metadata: {name: c-extra,
   labels: {app.kubernetes.io/managed-by: odradek-operator, app.kubernetes.io/instance: c}}}
 ---
@@ -122,6 +125,8 @@ async fn plant(test: &TestEnvironment, shell: &Shell<'_>) {
     test.start_fake_pod("c").await;
     let cause = r#"--patch={"status":{"cause":"planted-row"}}"#;
     shell.kubectl(&format!("patch odctr/sink --subresource=status --type=merge {cause}")).await.succeeded();
+    let tables = r#"--patch={"status":{"tables":[{"topic":"orders","state":"Stopped","reason":"planted-row"}]}}"#;
+    shell.kubectl(&format!("patch odcp/lake --subresource=status --type=merge {tables}")).await.succeeded();
 
     let script = KUBECTL.replace("ADDRESS", &serve_metrics().to_string());
     let script = script.replace("REAL", tools::kubernetes("kubectl").unwrap().to_str().unwrap());
@@ -159,6 +164,7 @@ async fn a_support_bundle_has_the_objects_of_a_cluster_and_none_of_their_secrets
         ("clusters.json", "s3://records/kafka"),
         ("topics.json", "1234567"),
         ("connectors.json", "a.Sink"),
+        ("captures.json", "Stopped"),
         ("statefulsets.json", "AGENT_TOKEN"),
         ("configmaps.json", "0.0.0.0:9092"),
         ("pods.json", "etl-connect-0"),

@@ -68,17 +68,15 @@ fn the_dashboard_shows_a_capture_and_an_alert_does_not_wait_for_the_commit() -> 
     let storage = folder.path().to_string_lossy();
     let capture =
         ServiceProcess::<Capture>::start(&["logs:json", "-b", &bootstrap, "--storage", &storage, "--interval=12h"])?;
-    let labels = json!({"namespace": "shop", "capture": "lake", "container": "capture"});
-    let job = json!({"job_name": "capture", "static_configs": [{"targets": [capture.metrics], "labels": labels}]});
-    let prometheus = Prometheus::start(&job, &sources::read(&sources::rules_path())?)?;
+    let prometheus = scrape("capture", capture.metrics)?;
     eventually(PATIENCE, || dashboards::expect_data(&prometheus, "tables"))?;
     eventually(PATIENCE, || {
-        let alerts = prometheus.label_values(r#"ALERTS{namespace="shop",capture="lake"}"#, "alertname")?;
+        let alerts = prometheus.label_values(r#"ALERTS{namespace="shop",capture="a-lake"}"#, "alertname")?;
         ensure!(alerts.iter().eq(["OdradekTableBadRecords"]), "alerts: {alerts:?}");
         Ok(())
     })?;
     drop(capture);
-    eventually(PATIENCE, || prometheus.expect_data(r#"ALERTS{alertname="OdradekCaptureDown",capture="lake"}"#))?;
+    eventually(PATIENCE, || prometheus.expect_data(r#"ALERTS{alertname="OdradekCaptureDown",capture="a-lake"}"#))?;
     prometheus.check_rules()
 }
 
