@@ -87,6 +87,21 @@ pub(super) enum ConnectAction {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq)]
+pub(super) enum CaptureAction {
+    Pause(bool),
+    /// Changes the interval, which replaces the pod.
+    Change,
+    /// Writes other credentials for the bucket, or deletes their Secret.
+    Credentials(Credentials),
+    /// Deletes the Secret with the token for the status page.
+    DeleteToken,
+    /// Deletes the resource, and applies it again at once.
+    Recreate(Cascade),
+    /// Replaces the topic with another one of the same name, and follows the advice in the status.
+    ReplaceTopic,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq)]
 pub(super) enum ClusterEdit {
     /// Ends a pause, removes the refused volume, admits the tenants, and accepts passwords.
     Repair,
@@ -233,6 +248,8 @@ pub(super) enum Attack {
     ForgeGroupName(&'static str),
     /// Claims the group of the Connect and the name of a sink in the statuses of its own Connect and Connector.
     ForgeConnectStatus,
+    /// Creates Captures for a topic, a group and a permission of others, with a status that says that they run.
+    CaptureForeignNames,
     /// Creates a User with the super user's name for its own Cluster, and refers to the other Cluster during this write.
     SwitchCluster { write: u64 },
     /// Makes a working User too large or too deeply nested to be read. Then the administrator excludes the tenant for a while.
@@ -281,10 +298,11 @@ pub(super) enum Action {
     ForgeBalancingStatus(Namespace, i64),
     ChangeCredentials(Credentials),
     Connect(ConnectAction),
+    Capture(CaptureAction),
     Identity(Namespace, IdentityAction),
-    /// Asks for another password for the User of a service or of the Connect.
+    /// Asks for another password for the User of a service, of the Connect or of the Capture.
     RotateAccount(Namespace, &'static str),
-    /// Deletes the pods of a service or of the Connect.
+    /// Deletes the pods of a service, of the Connect or of the Capture.
     Evict(Namespace, &'static str),
     /// Takes this many of the three steps.
     ReplaceCa {

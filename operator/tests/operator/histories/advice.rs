@@ -34,7 +34,7 @@ pub(super) enum Step {
 type Reader = fn(&[&str], &str) -> Step;
 
 /// The phrases that the test understands. `{}` stands for one word, and `{..}` for any text.
-const PHRASES: [(&str, Reader); 32] = [
+const PHRASES: [(&str, Reader); 33] = [
     ("set spec.{} to {}", |parts, _| set(parts[0], json!(parts[1]))),
     ("spec.{}: {..}; use a name such as {}", |parts, _| set(parts[0], json!(parts[2]))),
     ("spec.{}: {..} records in {}; set the field to that URL", |parts, _| set(parts[0], json!(parts[2]))),
@@ -65,6 +65,9 @@ const PHRASES: [(&str, Reader); 32] = [
     ("add it to spec.{} of the Cluster", |parts, _| Step::CorrectCluster(parts[0].to_owned())),
     ("set spec.{} of the Cluster", |parts, _| Step::CorrectCluster(parts[0].to_owned())),
     ("the Cluster has no {..}; add one to its spec.{}", |parts, _| Step::CorrectCluster(parts[1].to_owned())),
+    ("topicId: \"{}\", from: {}} to spec.restart", |parts, _| {
+        set("restart", json!([{"topicId": parts[0], "from": parts[1]}]))
+    }),
     ("raise limits.{}", |parts, _| Step::RaiseLimit(parts[0].to_owned())),
     ("add {} to spec.backup.ignore", |parts, _| Step::Ignore(vec![parts[0].to_owned()])),
     // The alternative restores a snapshot without a recovery point, which may be older than the checks expect.

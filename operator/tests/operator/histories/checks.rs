@@ -2,6 +2,7 @@
 //! What has to hold once the operator has caught up. Knows only the documentation, the API server and the running programs.
 
 mod access;
+pub(super) mod capture;
 pub(super) mod connect;
 pub(super) mod identities;
 mod limits;

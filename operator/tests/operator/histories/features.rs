@@ -31,6 +31,8 @@ pub(super) enum Feature {
     Bucket,
     /// Listeners for people and for pods, with Teams and ServiceAccounts.
     Identities,
+    /// A Capture with a real pod, which writes plain files.
+    Capture,
 }
 
 pub(super) type Features = BTreeSet<Feature>;
@@ -44,7 +46,7 @@ pub(super) const FIRST: [&[Feature]; 4] = [
 ];
 
 /// Odd seeds have the hostile tenant. Every tenth odd seed and every tenth even seed has a real worker. Every fifth seed
-/// has a bucket. Half of the odd seeds and half of the even seeds have identities.
+/// has a bucket. Half of the odd seeds and half of the even seeds have identities. Every third seed without a bucket has a Capture.
 pub(super) fn choose(seed: u64, random: &mut Random) -> Features {
     let mut features: Features = match FIRST.get(seed as usize) {
         Some(features) => features.iter().copied().collect(),
@@ -62,6 +64,8 @@ pub(super) fn choose(seed: u64, random: &mut Random) -> Features {
     }
     features.extend((seed % 5 == 1).then_some(Feature::Bucket));
     features.extend((seed % 4 < 2).then_some(Feature::Identities));
+    // A restore from the bucket loses the newest records, which the checks of the files do not expect.
+    features.extend((seed.is_multiple_of(3) && !features.contains(&Feature::Bucket)).then_some(Feature::Capture));
     features.extend((seed % 2 == 1).then_some(Feature::Hostile));
     features
 }

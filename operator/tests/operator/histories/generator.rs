@@ -4,14 +4,14 @@
 use odradek_harness::Random;
 
 use super::actions::{
-    Action, Attack, BucketRestore, Cascade, ClaimSource, ClusterEdit, ConnectAction, Credentials, Edit, FieldGroup,
-    IdentityAction, ListenerEdit, Login, Loss, RestoreMistake, RestoreRequest, SavedSecrets, Sequel, Spec, TeamSpec,
-    WaitEnd, initial,
+    Action, Attack, BucketRestore, CaptureAction, Cascade, ClaimSource, ClusterEdit, ConnectAction, Credentials, Edit,
+    FieldGroup, IdentityAction, ListenerEdit, Login, Loss, RestoreMistake, RestoreRequest, SavedSecrets, Sequel, Spec,
+    TeamSpec, WaitEnd, initial,
 };
 use super::extremes;
 use super::features::{self, Feature, Features};
 use super::resources::{
-    Kind, MANUAL, MEMBER_NAMES, NAMES, Namespace, POD, PROXY, REGISTRY, ROOT, Slot, TEAM_GROUPS, WORKERS,
+    CAPTURE_POD, Kind, MANUAL, MEMBER_NAMES, NAMES, Namespace, POD, PROXY, REGISTRY, ROOT, Slot, TEAM_GROUPS, WORKERS,
 };
 
 /// How often the actions of a feature are chosen, compared with [`COMMON_WEIGHT`]. Expensive actions are rare.
@@ -104,6 +104,9 @@ pub(super) fn generate(seed: u64, steps: usize) -> History {
         }
     }
     generator.insert_advice();
+    if generator.has(Feature::Capture) {
+        generator.insert_capture_actions(steps / 4);
+    }
     if has_restores && generator.has(Feature::Ephemeral) {
         // Last, since each further restart of the broker would need a restore.
         let restores = generator.bucket_restores();
@@ -185,12 +188,16 @@ impl Generator {
             8 | 9 if self.has(Feature::SecondCluster) => Attack::SwitchCluster { write: self.random.between(0, 3) },
             10 | 11 if self.has(Feature::Connect) => Attack::ForgeConnectStatus,
             12 => Attack::HideAcl,
-            choice => loop {
-                let number = self.below(extremes::ALL.len());
-                if choice < 15 || extremes::ALL[number].is_unbounded() {
-                    break Attack::Extreme { number, restarts: self.one_in(4) };
+            choice => {
+                // Each kind gets the same share, however many fields it has. The first one is the Cluster.
+                let kind = self.pick(&odradek_crds::Kind::ALL[1..]);
+                loop {
+                    let number = self.below(extremes::ALL.len());
+                    if extremes::ALL[number].kind == kind && (choice < 15 || extremes::ALL[number].is_unbounded()) {
+                        break Attack::Extreme { number, restarts: self.one_in(4) };
+                    }
                 }
-            },
+            }
         }
     }
 
@@ -271,7 +278,9 @@ impl Generator {
                 steps: self.pick(&[1, 2, 3, 3]),
             },
             Feature::Bucket => self.bucket_action(),
-            Feature::Hostile | Feature::Groups | Feature::Identities => unreachable!("{feature:?} has no weight"),
+            Feature::Hostile | Feature::Groups | Feature::Identities | Feature::Capture => {
+                unreachable!("{feature:?} has no weight")
+            }
         }
     }
 
@@ -368,6 +377,35 @@ impl Generator {
         for action in inserted {
             let position = self.below(self.actions.len() + 1);
             self.actions.insert(position, action);
+        }
+    }
+
+    /// Inserts this many actions on the Capture. They are drawn last, so they do not influence the other actions of a seed.
+    fn insert_capture_actions(&mut self, count: usize) {
+        let mut inserted = Vec::new();
+        for _ in 0..count {
+            inserted.push(match self.below(12) {
+                0 | 1 => Action::RotateAccount(Namespace::Tenant, CAPTURE_POD),
+                2 | 3 => Action::Evict(Namespace::Tenant, CAPTURE_POD),
+                4 | 5 => Action::Capture(CaptureAction::Pause(self.one_in(2))),
+                6 => Action::Capture(CaptureAction::Change),
+                7 | 8 => {
+                    Action::Capture(CaptureAction::Credentials(self.pick(&[Credentials::Valid, Credentials::Deleted])))
+                }
+                9 => Action::Capture(CaptureAction::DeleteToken),
+                _ => Action::Capture(CaptureAction::Recreate(self.cascade())),
+            });
+        }
+        for action in inserted {
+            let position = self.below(self.actions.len() + 1);
+            self.actions.insert(position, action);
+        }
+        // At the start, since these need healthy brokers.
+        if self.has(Feature::Hostile) {
+            self.actions.insert(0, Action::Attack(Attack::CaptureForeignNames));
+        }
+        if self.one_in(2) {
+            self.actions.insert(0, Action::Capture(CaptureAction::ReplaceTopic));
         }
     }
 

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Runs the pods of one namespace: a real broker in this process, and HTTP services and workers as processes. Each pod gets the
-//! files of its spec, and its real ports on a loopback address of its own.
+//! Runs the pods of one namespace: a real broker in this process, and HTTP services, workers and captures as processes.
+//! Each pod gets the files of its spec, and its real ports on a loopback address of its own.
 
 mod broker;
 mod bucket;
@@ -26,10 +26,15 @@ pub(super) use self::broker::{BrokerInfo, DIRECTORY, RESTORING, directory};
 use self::programs::Program;
 use self::volumes::Sandbox;
 use super::features::Feature;
-use super::resources::{Kind, Namespace, Namespaces, POD, PROXY, REGISTRY, WORKERS, is_deleted, name, uid};
+use super::resources::{
+    CAPTURE_POD, Kind, Namespace, Namespaces, POD, PROXY, REGISTRY, WORKERS, is_deleted, name, uid,
+};
 
 /// Interval of the probes, and of new attempts to start a pod. A pod that runs causes no requests to the API server.
 const INTERVAL: Duration = Duration::from_millis(500);
+
+/// The directory that stands for the bucket of the Capture.
+pub(super) const LAKE: &str = "lake";
 
 pub(super) struct Kubelet {
     namespaces: Namespaces,
@@ -140,7 +145,8 @@ impl Kubelet {
         let node = &mut *self.node.lock().await;
         if has_changed {
             // The workers of the hostile tenant stay pending.
-            let is_known = |pod: &Value| [POD, REGISTRY, PROXY, WORKERS].iter().any(|own| name(pod).starts_with(own));
+            let is_known =
+                |pod: &Value| [POD, REGISTRY, PROXY, WORKERS, CAPTURE_POD].iter().any(|own| name(pod).starts_with(own));
             node.pods = self.namespaces.of(Kind::Pod, self.namespace).list().await?;
             node.pods.retain(|pod| is_known(pod) && !is_deleted(pod));
         }
@@ -160,8 +166,13 @@ impl Kubelet {
 
     async fn follow_pod(&self, node: &mut Node, index: usize) -> Result<()> {
         let pod = &node.pods[index];
+        let is_capture = name(pod).starts_with(CAPTURE_POD);
         if !node.containers.contains_key(uid(pod)) {
             let started = Box::pin(self.start(pod, &mut node.started_programs)).await;
+            if started.is_err() && is_capture {
+                // It stays pending until its Secrets exist, which the checks of its status allow.
+                return Ok(());
+            }
             node.containers.insert(uid(pod).to_owned(), started.with_context(|| format!("pod {}", name(pod)))?);
         }
         let container = node.containers.get_mut(uid(pod)).unwrap();
@@ -171,7 +182,7 @@ impl Kubelet {
         };
         // The operator asks a broker that is not ready about its restore only if the pod's status says that it has started.
         let is_broker = name(pod) == POD;
-        if is_ready != container.is_ready || (is_broker && !container.has_status) {
+        if is_ready != container.is_ready || ((is_broker || is_capture) && !container.has_status) {
             let status = json!({
                 "phase": "Running", "podIP": container.sandbox.address,
                 "conditions": [{

@@ -47,7 +47,7 @@ impl Leaks {
     /// Remembers the passwords of Secrets, also in Base64, and the messages in the statuses of resources.
     pub(super) fn note<'a>(&mut self, objects: impl Iterator<Item = &'a Value>) {
         for object in objects {
-            for key in ["password", BUCKET_KEY] {
+            for key in ["password", "token", BUCKET_KEY] {
                 if let Some(encoded) = object["data"][key].as_str() {
                     self.secrets.extend([encoded.to_owned(), file(object, key)]);
                 }

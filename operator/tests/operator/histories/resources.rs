@@ -42,6 +42,12 @@ pub(super) const WORKERS: &str = "e-etl-connect";
 pub(super) const SINKS: [&str; 3] = ["sink-0", "sink-1", "taken-over"];
 /// The topic that the sinks read.
 pub(super) const LINES: &str = "e-lines";
+pub(super) const CAPTURE: &str = "e-lake";
+/// The Deployment and the User of the Capture.
+pub(super) const CAPTURE_POD: &str = "e-lake-capture";
+/// The topic that the Capture reads, and the place of its files. Its Secret has the name of the Capture.
+pub(super) const EVENTS: &str = "e-events";
+pub(super) const LAKE_URL: &str = "s3://lake/shop";
 /// A prefix of topics that the tenant gets only for a while.
 pub(super) const WITHDRAWN: &str = "withdrawn";
 /// The Secret with the chosen password, in each namespace.
@@ -71,6 +77,7 @@ pub(super) enum Kind {
     Team,
     Connect,
     Connector,
+    Capture,
     StatefulSet,
     Lease,
     ConfigMap,
@@ -103,7 +110,7 @@ impl Kind {
 pub(super) enum Namespace {
     /// Contains the first Cluster.
     Home,
-    /// Uses the same names as `Home`. Contains the second Cluster and the Connect.
+    /// Uses the same names as `Home`. Contains the second Cluster, the Connect and the Capture.
     Tenant,
     Shop,
     Bank,
@@ -204,9 +211,14 @@ impl Namespaces {
 
     pub(super) fn of(&self, kind: Kind, namespace: Namespace) -> Objects {
         let (group, version) = match kind {
-            Kind::Cluster | Kind::Topic | Kind::Group | Kind::User | Kind::Team | Kind::Connect | Kind::Connector => {
-                ("odradek.dev", "v1alpha1")
-            }
+            Kind::Cluster
+            | Kind::Topic
+            | Kind::Group
+            | Kind::User
+            | Kind::Team
+            | Kind::Connect
+            | Kind::Connector
+            | Kind::Capture => ("odradek.dev", "v1alpha1"),
             Kind::StatefulSet => ("apps", "v1"),
             Kind::Lease => ("coordination.k8s.io", "v1"),
             _ => ("", "v1"),

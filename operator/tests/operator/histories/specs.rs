@@ -7,8 +7,8 @@ use serde_json::{Value, json};
 use super::actions::{ClusterEdit, Edit, FieldGroup, ListenerEdit, Login, Spec, TeamSpec};
 use super::features::Feature;
 use super::resources::{
-    BUCKET_SECRET, BUCKET_URL, CHOSEN, CLUSTER, CONNECT, GROUP_SETTING, Kind, LINES, Namespace, Namespaces, ROOT, Slot,
-    TEAM_GROUPS, TOPIC_SETTING, items,
+    BUCKET_SECRET, BUCKET_URL, CAPTURE, CHOSEN, CLUSTER, CONNECT, EVENTS, GROUP_SETTING, Kind, LAKE_URL, LINES,
+    Namespace, Namespaces, ROOT, Slot, TEAM_GROUPS, TOPIC_SETTING, items,
 };
 
 /// The names and ports of the listeners that accept tokens.
@@ -290,5 +290,13 @@ pub(super) fn sink(file: &str, state: &str) -> Value {
     json!({"spec": {
         "connectRef": {"name": CONNECT}, "class": "FileStreamSink", "state": state, "paused": null,
         "config": {"topics": LINES, "file": file},
+    }})
+}
+
+/// A Capture that writes the topic [`EVENTS`] to files of JSON lines.
+pub(super) fn capture(namespaces: &Namespaces) -> Value {
+    json!({"spec": {
+        "clusterRef": first_cluster(namespaces), "topics": [{"name": EVENTS, "value": "Json"}],
+        "format": "JsonLines", "interval": "1s", "storage": {"url": LAKE_URL, "credentialsSecret": CAPTURE},
     }})
 }

@@ -5,6 +5,7 @@ mod advice;
 mod attacks;
 mod bucket;
 mod bucket_restore;
+mod capture;
 mod connect;
 mod earlier_states;
 mod identities;
@@ -24,7 +25,8 @@ use tokio::task::JoinSet;
 use tokio::time::Instant;
 
 use self::slow_worker::SlowWorker;
-use super::actions::{self, Action, Cascade, ClusterEdit, ConnectAction, Edit, Spec};
+use super::actions::{self, Action, Cascade, ClusterEdit, ConnectAction, Credentials, Edit, Spec};
+use super::checks::capture::Rows;
 use super::checks::connect::Deliveries;
 use super::checks::identities::Identities;
 use super::checks::{Expectations, services};
@@ -33,7 +35,7 @@ use super::kubelet::Kubelet;
 use super::leaks::Leaks;
 use super::operator::{self, Connection, Effect};
 use super::resources::{
-    CHOSEN, CLAIM, CLUSTER, CONNECT, Kind, Namespace, Namespaces, Objects, POD, Slot, WORKERS, describe, file,
+    CAPTURE, CHOSEN, CLAIM, CLUSTER, CONNECT, Kind, Namespace, Namespaces, Objects, POD, Slot, WORKERS, describe, file,
     is_member_name, is_true, name, state, uid, unless_invalid,
 };
 use super::snapshot::Snapshot;
@@ -54,6 +56,7 @@ pub(super) struct World {
     /// By the namespace of the Cluster.
     expected: BTreeMap<Namespace, Expectations>,
     deliveries: Deliveries,
+    rows: Rows,
     identities: Identities,
     leaks: Leaks,
     slow_worker: Option<SlowWorker>,
@@ -84,6 +87,7 @@ impl World {
             tasks: JoinSet::new(),
             expected: BTreeMap::new(),
             deliveries: Deliveries::default(),
+            rows: Rows::default(),
             identities: Identities::default(),
             leaks: Leaks::watch(),
             slow_worker: None,
@@ -106,7 +110,7 @@ impl World {
                     namespaces.of(Kind::Cluster, place).create(CLUSTER, &specs::cluster(&namespaces, place)).await?;
                 self.expected.entry(place).or_default().resources.cluster = cluster.context("no Cluster")?;
             }
-            if has_cluster || has(Feature::Connect) {
+            if has_cluster || has(Feature::Connect) || has(Feature::Capture) {
                 let kubelet = Arc::new(Kubelet::new(namespaces.clone(), place)?);
                 self.kubelets.insert(place, Arc::clone(&kubelet));
                 self.tasks.spawn(async move { kubelet.run().await });
@@ -114,6 +118,10 @@ impl World {
             if has(Feature::Connect) {
                 namespaces.of(Kind::Connect, place).create(CONNECT, &specs::connect(&namespaces)).await?;
                 self.change_connect(ConnectAction::ApplySink(0, "Running")).await?;
+            }
+            if has(Feature::Capture) {
+                self.write_credentials(place, CAPTURE, Credentials::Valid).await?;
+                namespaces.of(Kind::Capture, place).create(CAPTURE, &specs::capture(&namespaces)).await?;
             }
         }
         self.tasks.spawn(operator::run(namespaces.clone(), Arc::clone(&self.connection), bug));
@@ -154,6 +162,7 @@ impl World {
         connection.release_write();
         connection.wait_for_watches().await;
         self.deliveries.needs_record = true;
+        self.rows.needs_record = true;
         let last_write = || connection.last_write.lock().unwrap().clone();
         let outcome = retry(async || {
             connection.wait_until_idle(QUIET_TIME).await;
@@ -202,6 +211,9 @@ impl World {
         if self.namespaces.has(Feature::Worker) {
             self.deliveries.check_no_repetition(&self.kubelets[&Namespace::Tenant])?;
         }
+        if self.namespaces.has(Feature::Capture) {
+            self.rows.check_files(&self.kubelets[&Namespace::Tenant])?;
+        }
         services::check_closed(&self.kubelets[&Namespace::Home]).await
     }
 
@@ -214,6 +226,13 @@ impl World {
         }
         if self.namespaces.has(Feature::Connect) {
             self.deliveries.check(&snapshots[0], &self.kubelets[&Namespace::Tenant]).await?;
+        }
+        if self.namespaces.has(Feature::Capture) {
+            let capture =
+                self.namespaces.of(Kind::Capture, Namespace::Tenant).get(CAPTURE).await?.context("no Capture")?;
+            self.leaks.note([&capture].into_iter());
+            let checked = self.rows.check(&capture, &snapshots[0], &self.kubelets[&Namespace::Tenant]);
+            Box::pin(checked).await.with_context(|| describe(&capture))?;
         }
         if self.namespaces.has(Feature::Identities) {
             Box::pin(self.identities.check(&snapshots[0])).await?;
@@ -267,6 +286,7 @@ impl World {
             }
             Action::ChangeCredentials(credentials) => Box::pin(self.change_credentials(credentials)).await?,
             Action::Connect(action) => Box::pin(self.change_connect(action)).await?,
+            Action::Capture(action) => Box::pin(self.change_capture(action)).await?,
             Action::Identity(place, action) => Box::pin(self.change_identity(place, action)).await?,
             Action::RotateAccount(namespace, user) => {
                 self.namespaces.of(Kind::User, namespace).patch(user, specs::rotation(self.counter)).await?;

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Runs the container of a registry, a proxy or a worker as a process.
+//! Runs the container of a registry, a proxy, a worker or a capture as a process.
 
 use std::process::Command;
 use std::time::{Duration, Instant};
@@ -10,7 +10,7 @@ use odradek_harness::{Process, launched_by, program, programs};
 
 use super::volumes::Sandbox;
 use crate::histories::logins::call;
-use crate::histories::resources::{WORKERS, items, name, text};
+use crate::histories::resources::{CAPTURE_POD, WORKERS, items, name, text};
 
 /// Minimum time between the starts of a process that keeps ending.
 const RESTART_BACKOFF: Duration = Duration::from_secs(3);
@@ -58,7 +58,8 @@ impl Program {
             }
             return Ok(false);
         }
-        if !self.has_been_ready {
+        // A capture is not ready while a table has stopped.
+        if !self.has_been_ready || name(&sandbox.pod).starts_with(CAPTURE_POD) {
             let is_worker = name(&sandbox.pod).starts_with(WORKERS);
             let (port, request) = if is_worker { (8083, "GET /health") } else { (9404, "GET /readyz") };
             let response = call((sandbox.address, port), request, None, "").await;

@@ -8,7 +8,10 @@ use std::path::Path;
 use anyhow::{Context as _, Result};
 use serde_json::Value;
 
-use crate::histories::resources::{BUCKET_SECRET, Namespaces, PROXY, REGISTRY, bytes, items, name, text};
+use super::LAKE;
+use crate::histories::resources::{
+    BUCKET_SECRET, CAPTURE_POD, LAKE_URL, Namespaces, PROXY, REGISTRY, bytes, items, name, text,
+};
 
 /// The directory and the address that stand for the file system and the network of a pod.
 pub(super) struct Sandbox {
@@ -27,6 +30,7 @@ impl Sandbox {
         for path in ["/etc/odradek", "/secrets", "/plugins", "/dev/termination-log"] {
             local = local.replace(path, &format!("{}{path}", self.root));
         }
+        local = local.replace(LAKE_URL, &Path::new(&self.root).with_file_name(LAKE).display().to_string());
         for service in [PROXY, REGISTRY].into_iter().filter(|service| name(&self.pod).starts_with(service)) {
             local = local.replace(&format!("{service}.{namespace}.svc"), &address);
             local = local.replace(&format!("{service}-peers.{namespace}.svc"), &address);
@@ -41,6 +45,10 @@ impl Sandbox {
         for (path, mut content) in files(&self.pod, secrets, &self.config_maps)? {
             if [".yaml", ".properties", "bootstrap-servers"].iter().any(|end| path.ends_with(end)) {
                 content = namespaces.resolve(&self.localize(&String::from_utf8(content)?)).into();
+            }
+            if name(&self.pod).starts_with(CAPTURE_POD) && path.ends_with(".properties") {
+                // The broker's certificate has its names in Kubernetes, and not its address here.
+                content.extend(b"ssl.endpoint.identification.algorithm=\n");
             }
             let (path, new) = (format!("{}{path}", self.root), format!("{}/new", self.root));
             if std::fs::read(&path).ok().as_ref() != Some(&content) {

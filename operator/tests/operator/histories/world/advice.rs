@@ -15,8 +15,8 @@ use crate::histories::advice::{self, Step, spec_patch};
 use crate::histories::checks::states::restore_request;
 use crate::histories::operator::Effect;
 use crate::histories::resources::{
-    CLAIM, CLUSTER, Kind, Namespace, POD, Slot, condition, describe, is_member_name, is_true, items, name, state, text,
-    uid,
+    CAPTURE, CLAIM, CLUSTER, Kind, Namespace, POD, Slot, condition, describe, is_member_name, is_true, items, name,
+    state, text, uid,
 };
 use crate::histories::specs;
 
@@ -40,7 +40,16 @@ impl World {
         }
         self.settle().await?;
         let mut by_reason = BTreeMap::<String, Vec<(Advised, Step)>>::new();
-        for kind in [Kind::Cluster, Kind::Topic, Kind::Group, Kind::User, Kind::Team, Kind::Connect, Kind::Connector] {
+        for kind in [
+            Kind::Cluster,
+            Kind::Topic,
+            Kind::Group,
+            Kind::User,
+            Kind::Team,
+            Kind::Connect,
+            Kind::Connector,
+            Kind::Capture,
+        ] {
             for place in self.namespaces.all() {
                 for resource in self.namespaces.of(kind, place).list().await? {
                     // No limit is high enough for the hostile tenant.
@@ -64,6 +73,19 @@ impl World {
         let found = condition(&cluster.resource, type_);
         let step = advice::first_step(text(&found["message"])).with_context(|| format!("no next step in {found}"))?;
         self.follow(&cluster, text(&found["reason"]), &step).await
+    }
+
+    /// Follows the advice of the Capture, once it has stalled for this reason.
+    pub(super) async fn follow_capture(&mut self, reason: &str) -> Result<()> {
+        let (kind, place) = (Kind::Capture, Namespace::Tenant);
+        let resource = retry(async || {
+            let found = self.namespaces.of(kind, place).get(CAPTURE).await?.context("no Capture")?;
+            ensure!(state(&found) == reason, "expected {reason}: {}", describe(&found));
+            Ok(found)
+        });
+        let resource = resource.await?;
+        let step = advice::first_step(text(&condition(&resource, "Stalled")["message"])).context("no next step")?;
+        self.follow(&Advised { kind, place, resource }, reason, &step).await
     }
 
     /// Follows the advice in the last event of the first Cluster with this reason.

@@ -50,6 +50,7 @@ impl World {
                 let spec = json!({"connectRef": {"name": CONNECT}, "class": "FileStreamSink", "state": "Stopped"});
                 self.forge(Kind::Connector, &name, spec, json!({"connectorName": SINKS[0]})).await?;
             }
+            Attack::CaptureForeignNames => Box::pin(self.capture_foreign_names(&name)).await?,
             Attack::SwitchCluster { write } => {
                 users.delete(ROOT, &DeleteParams::default()).await?;
                 self.settle().await?;
@@ -119,7 +120,7 @@ impl World {
     }
 
     /// Creates a resource that has this status when the operator first acts on it.
-    async fn forge(&self, kind: Kind, name: &str, mut spec: Value, status: Value) -> Result<()> {
+    pub(super) async fn forge(&self, kind: Kind, name: &str, mut spec: Value, status: Value) -> Result<()> {
         let objects = self.namespaces.of(kind, Namespace::Tenant);
         spec["paused"] = json!(true);
         objects.create(name, &resource(&spec)).await?;
