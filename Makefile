@@ -73,20 +73,22 @@ fuzz: setup-base ## Runs each fuzz target for FUZZ_SECONDS (default 60); ARGS=na
 
 ##@ Scenarios with the operator
 
-# The images that `make images` builds. Only consoles, schema registries and REST proxies need the image `odradek`.
+# The images that `make images` builds. Only consoles, schema registries, REST proxies and Captures need the image `odradek`.
 SERVER_IMAGES = odradek-broker odradek-operator
 IMAGES = $(SERVER_IMAGES) odradek odradek-dev
 # The restore from a bucket runs if ARGS names it, or selects all long scenarios.
 E2E_DISASTER = $(if $(filter-out -%,$(ARGS)),$(findstring disaster,$(ARGS)),$(filter --include-ignored --ignored,$(ARGS)))
 E2E_REGISTRY = $(filter --include-ignored --ignored,$(ARGS))$(findstring registry,$(ARGS))$(E2E_DISASTER)
 E2E_CONNECT = $(filter --include-ignored --ignored,$(ARGS))$(findstring connect,$(ARGS))$(E2E_DISASTER)
+# The scenario of a Capture is a short one, so it also runs if ARGS names none.
+E2E_CAPTURE = $(if $(filter-out -%,$(ARGS)),$(findstring capture,$(ARGS))$(findstring bucket,$(ARGS)),all)
 # MinIO needs micromamba, so a run of other scenarios does without it.
-E2E_MINIO = $(if $(filter-out -%,$(ARGS)),$(if $(findstring bucket,$(ARGS))$(E2E_DISASTER),setup-minio),setup-minio)
-E2E_IMAGES = $(SERVER_IMAGES) $(if $(E2E_REGISTRY)$(E2E_CONNECT)$(findstring console,$(ARGS))$(findstring proxy,$(ARGS))$(findstring tenants,$(ARGS)),odradek)
+E2E_MINIO = $(if $(E2E_CAPTURE)$(E2E_DISASTER),setup-minio)
+E2E_IMAGES = $(SERVER_IMAGES) $(if $(E2E_CAPTURE)$(E2E_REGISTRY)$(E2E_CONNECT)$(findstring console,$(ARGS))$(findstring proxy,$(ARGS))$(findstring tenants,$(ARGS)),odradek)
 
 # The scenarios also need the next minor version of the brokers and the operator: the same sources with another name. The long
-# scenario `updates_…` needs the next two, and `disaster` needs none.
-LATER_MINORS = $(if $(filter disaster,$(ARGS)),,1) $(if $(filter --include-ignored updates%,$(ARGS)),2)
+# scenario `updates_…` needs the next two, and `disaster` and `capture` need none.
+LATER_MINORS = $(if $(filter disaster capture,$(ARGS)),,1) $(if $(filter --include-ignored updates%,$(ARGS)),2)
 LATER_VERSIONS = $(foreach later,$(LATER_MINORS),$(shell awk -F'[".]' '/^version = /{print $$2 "." $$3+$(later) ".0"}' Cargo.toml))
 
 # With E2E_CLUSTER=kind the scenarios and the demo run on kind, and need none of the tools for our own nodes (docs/guides/kind.md).

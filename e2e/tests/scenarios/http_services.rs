@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The steps that the scenarios of schema registry and REST proxy share. `component` is the last part of a service's name.
+//! The steps that the scenarios with the image `odradek` share. `component` is the last part of a service's name.
 
 use std::collections::BTreeSet;
 

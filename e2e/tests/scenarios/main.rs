@@ -7,6 +7,7 @@
 
 mod balancing;
 mod bucket;
+mod capture;
 mod connect_fixtures;
 mod connect_mirror;
 mod connect_mistakes;
@@ -97,6 +98,7 @@ const SCENARIOS: &[Scenario] = scenarios![
     LocalNodes Overlapping(NAMESPACE) secured::a_user_needs_only_its_secret,
     LocalNodes Overlapping(NAMESPACE) interrupted_scale_in::an_interrupted_scale_in_loses_nothing,
     HostAddress Overlapping(NAMESPACE) bucket::a_cluster_with_a_bucket_gets_a_broker_and_new_credentials,
+    HostAddress Overlapping(NAMESPACE) capture::a_capture_writes_rows_to_a_bucket,
     LocalNodes Overlapping(NAMESPACE) tutorial::the_tutorial_for_kubernetes_runs,
     LocalNodes Overlapping(HELP_NAMESPACE) tutorial::the_help_examples_for_kubernetes_run,
     LocalNodes Overlapping(NAMESPACE) first_start::a_corrected_spec_reaches_brokers_that_never_started,

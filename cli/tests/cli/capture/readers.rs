@@ -10,7 +10,7 @@ use anyhow::{Context as _, Result};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use odradek_client_tests::transactional::TransactionalProducer;
-use odradek_harness::documented::{help_examples, read_steps};
+use odradek_harness::documented::{Step, help_examples, read_steps};
 use odradek_harness::{RegistryApi, StoreProgram, StoreServer, TIMEOUT, TestFolder, checkout, eventually, jars, ports};
 use odradek_registry_formats::Format;
 use serde_json::{Value, json};
@@ -24,6 +24,11 @@ use samples::{Sample, is_same};
 
 const GUIDE: &str = "docs/guides/tables.md";
 const TOPICS: [(&str, Format); 3] = [("avro", Format::Avro), ("protobuf", Format::Protobuf), ("json", Format::Json)];
+
+/// The steps of the guide that need no Kubernetes. `make e2e` runs the others.
+fn local_steps() -> Result<Vec<Step>> {
+    Ok(read_steps(GUIDE)?.into_iter().filter(|step| step.heading != "Run it on Kubernetes").collect())
+}
 
 /// A terminal in which `duckdb` is `readers.py`.
 fn open_terminal() -> Result<Terminal> {
@@ -185,7 +190,7 @@ fn the_guide_runs_on_a_laptop() -> Result<()> {
     let registry = format!("export ODRADEK_SCHEMA_REGISTRY_URL=http://127.0.0.1:{port}");
     let home = terminal.run(&format!("{registry}\npwd"))?;
     // The next test runs the other commands.
-    for step in read_steps(GUIDE)?.iter().filter(|step| !step.commands.contains("s3://")) {
+    for step in local_steps()?.iter().filter(|step| !step.commands.contains("s3://")) {
         let commands = step.commands.trim();
         if commands.starts_with("odradek dev ") {
             terminal.serve(&format!("{commands} --registry-port {port} {ONE_OFFSETS_PARTITION}"))?;
@@ -215,7 +220,7 @@ fn the_commands_of_the_guide_and_the_help_write_to_a_bucket() -> Result<()> {
         StoreServer::ACCESS_KEY,
         StoreServer::SECRET_KEY,
     ))?;
-    let steps = read_steps(GUIDE)?.into_iter().map(|step| step.commands).filter(|commands| commands.contains("s3://"));
+    let steps = local_steps()?.into_iter().map(|step| step.commands).filter(|commands| commands.contains("s3://"));
     let bucket = format!("s3://{}/shop --endpoint {}", StoreServer::BUCKET, server.endpoint());
     for command in steps.chain(help_examples(BINARY.as_ref(), &["capture"])?) {
         let command = command.trim().replace("s3://lake/shop", &bucket);
