@@ -12,6 +12,8 @@ pub enum PlantedBug {
     ClaimNotChecked,
     /// A writer continues behind the newest claim without publishing its files.
     ClaimNotCompleted,
+    /// Nothing beside the visible files shows how many claims there have been.
+    NoMarker,
     /// A hole in the offsets causes no scan for missed tombstones.
     HoleIgnored,
     /// A scan also removes the rows whose records were deleted by retention.

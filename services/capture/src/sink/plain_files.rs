@@ -11,7 +11,7 @@ use std::sync::Arc;
 use jiff::SignedDuration;
 use odradek_capture_columns::{Columns, Rows};
 use odradek_capture_iceberg::{BoxFuture, Environment, Error, Outcome, Position, Storage, topic_directory};
-use odradek_objects::{MAX_DELETE_KEYS, MAX_PAGE_ITEMS};
+use odradek_objects::{MAX_DELETE_KEYS, MAX_PAGE_ITEMS, StoreErrorKind};
 use serde::{Deserialize, Serialize};
 
 use super::port::{Sink, Summary};
@@ -25,6 +25,8 @@ const HOUR_MS: i64 = 60 * 60 * 1000;
 const VERSION: u32 = 1;
 /// A position takes 200 bytes for each partition, and a schema at most a few hundred bytes for each of 1,000 columns.
 const MAX_CLAIM_BYTES: usize = 16 << 20;
+/// The digits of any number.
+const MAX_MARKER_BYTES: usize = 20;
 /// The most claims, or staged files, of a topic. Each commit deletes all but a few hundred.
 const MAX_LISTED_KEYS: usize = 100_000;
 
@@ -89,8 +91,12 @@ impl PlainFiles {
             planted,
         };
         // A claim exists before its files do, so a file that is seen before the claims are listed proves that they were lost.
-        let has_files = sink.has_files().await?;
-        let Some(&newest) = sink.list_claims().await?.last() else {
+        let (has_files, published) = (sink.has_files().await?, sink.read_marker().await?);
+        let newest = sink.list_claims().await?.last().copied();
+        if published > newest.unwrap_or(0) {
+            return Err(sink.older_claims(published, newest.unwrap_or(0)));
+        }
+        let Some(newest) = newest else {
             return if has_files { Err(sink.lost_claims()) } else { Ok(sink) };
         };
         let key = sink.claim_key(newest);
@@ -122,6 +128,34 @@ impl PlainFiles {
             self.location(),
             self.storage.url,
             self.claims_prefix()
+        ))
+    }
+
+    /// The *marker* is stored beside the visible files, and so outlasts a restore of the claims. A late write can only lower it.
+    fn marker_key(&self) -> String {
+        format!("{}/_last-claim", self.directory)
+    }
+
+    /// The number of a claim that a writer has begun to publish, or 0.
+    async fn read_marker(&self) -> Result<Sequence, Error> {
+        let key = self.marker_key();
+        match self.storage.store.get(&key, MAX_MARKER_BYTES).await {
+            Ok(content) => String::from_utf8_lossy(&content).parse().map_err(|_| {
+                stopped(format!("{}/{key} does not contain the number of a claim; delete it", self.storage.url))
+            }),
+            Err(error) if error.kind == StoreErrorKind::NotFound => Ok(0),
+            Err(error) => Err(error.into()),
+        }
+    }
+
+    /// Continuing would repeat records, and would overwrite the files of the missing claims.
+    fn older_claims(&self, published: Sequence, newest: Sequence) -> Error {
+        let url = &self.storage.url;
+        stopped(format!(
+            "the files of claim {published} have been published, but {url}/{} is missing; restore that claim, or write the \
+             newer records again: move away all files whose names begin with a number above {newest}, and delete {url}/{}",
+            self.claim_key(published),
+            self.marker_key()
         ))
     }
 
@@ -169,7 +203,11 @@ impl PlainFiles {
         let prefix = self.staged_prefix();
         let staged = self.list(&prefix).await?;
         // A staged file is deleted only after its copy, so a file that a user has moved away does not come back.
-        for file in files.iter().filter(|file| staged.contains(&file.staged)) {
+        let pending: Vec<_> = files.iter().filter(|file| staged.contains(&file.staged)).collect();
+        if !pending.is_empty() && !self.planted.has(PlantedBug::NoMarker) {
+            store.put(&self.marker_key(), vec![sequence.to_string().into()]).await?;
+        }
+        for file in pending {
             let (from, to) = (format!("{prefix}{}", file.staged), format!("{}/{}", self.directory, file.name));
             store.copy(url, &from, &to).await?;
         }

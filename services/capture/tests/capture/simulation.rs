@@ -73,6 +73,7 @@ const COMMON_EVENTS: &[&str] = &[
 const RARE_EVENTS: &[&str] = &[
     "commit overwritten",
     "old claim created again",
+    "old claim restored",
     "old leader elected",
     "old version created again",
     "restart",
@@ -141,7 +142,7 @@ fn a_seed_determines_its_history() {
 fn each_planted_bug_is_found() {
     use odradek_capture::PlantedBug::{
         AbortedRecordsRead, ClaimNotChecked, ClaimNotCompleted, EpochsAlwaysTrusted, FailedLookupIsBadRecord,
-        HoleIgnored, NewConnectionNotChecked, OnlyLastEpoch, ScanIgnoresLogStart,
+        HoleIgnored, NewConnectionNotChecked, NoMarker, OnlyLastEpoch, ScanIgnoresLogStart,
     };
     use odradek_capture_iceberg::PlantedBug::{
         DeletionAfterTimeout, MergeKeepsDeletedRows, OnlyProperty, OnlySummary, PositionNotCompared,
@@ -156,6 +157,7 @@ fn each_planted_bug_is_found() {
         (Bug::Writer(AbortedRecordsRead), Violation::Uncommitted, 6),
         (Bug::Writer(FailedLookupIsBadRecord), Violation::WronglyBad, 6),
         (Bug::Writer(ClaimNotChecked), Violation::Repeated, 270),
+        (Bug::Writer(NoMarker), Violation::MissingFile, 6),
         (Bug::Writer(ClaimNotCompleted), Violation::Lost, 6),
         (Bug::Writer(OnlyLastEpoch), Violation::Lost, 222),
         (Bug::Writer(EpochsAlwaysTrusted), Violation::Lost, 6366),

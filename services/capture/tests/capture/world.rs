@@ -162,7 +162,7 @@ impl World {
     /// The key and the content of each file that a reader sees.
     pub(crate) async fn files(&self) -> Vec<(String, Bytes)> {
         if self.kind == Kind::Files {
-            return self.store.objects().into_iter().filter(|(key, _)| key.starts_with("orders/")).collect();
+            return self.store.objects().into_iter().filter(|(key, _)| key.starts_with("orders/date=")).collect();
         }
         let (storage, metadata, mut files) = (storage(self.store.clone()), self.metadata().await, Vec::new());
         let Some(snapshot) = metadata.current_snapshot() else { return files };

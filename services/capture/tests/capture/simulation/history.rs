@@ -152,7 +152,7 @@ impl History {
         Some(())
     }
 
-    /// A lifecycle rule or a user deletes the claims of plain files. New writers must not take the files for missing.
+    /// A lifecycle rule or a user deletes the claims of plain files, or restores an old one. New writers must not take the files for missing.
     fn lose_claims(&mut self) -> Option<()> {
         {
             let world = &mut *self.world.lock();
@@ -161,6 +161,12 @@ impl History {
             }
             world.lake.objects.retain(|key, _| !key.starts_with("_positions/"));
             world.journal.count("claims lost", "");
+            // A late write may have set the marker back to the first claim, which nothing can notice.
+            let marker = world.lake.objects.get(&format!("{NAME}/_last-claim"));
+            if marker.is_none_or(|marker| marker != "1") && world.random.one_in(2) {
+                world.lake.objects.extend(world.lake.first_claim.clone());
+                world.journal.count("old claim restored", "");
+            }
         }
         self.writers = [const { None }; WRITERS];
         self.run_for(QUIET_MS)

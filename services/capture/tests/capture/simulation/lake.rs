@@ -48,6 +48,8 @@ pub(super) struct Lake {
     rows: BTreeMap<String, Arc<[Row]>>,
     /// The content of each delete file, by its URL.
     pub(super) deletes: BTreeMap<String, Vec<(String, u32)>>,
+    /// The first claim of plain files, as an old backup has it.
+    pub(super) first_claim: Option<(String, Bytes)>,
     /// What readers of plain files see.
     plain: Content,
 }
@@ -69,7 +71,7 @@ impl Lake {
     pub(super) fn put(&mut self, checker: &mut Checker<'_>, key: &str, content: &Bytes) {
         let old = self.objects.insert(key.to_owned(), content.clone());
         if let Some(old) = old {
-            if old != content && !key.ends_with("version-hint.text") {
+            if old != content && !key.ends_with("version-hint.text") && !key.ends_with("_last-claim") {
                 checker.journal.fail(Violation::MissingFile, format!("{key} was overwritten"));
             }
             return;
@@ -83,6 +85,7 @@ impl Lake {
                     .journal
                     .count(if claim.is_some() { "old claim created again" } else { "old version created again" }, key);
             } else if claim.is_some() {
+                self.first_claim.get_or_insert_with(|| (key.to_owned(), content.clone()));
                 self.add_claim(checker, &json);
             } else {
                 self.set_table(checker, TableMetadata::from_json(NAME, json).expect("valid metadata"));
