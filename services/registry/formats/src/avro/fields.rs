@@ -163,6 +163,8 @@ impl Reader<'_, '_, '_> {
                 return self.decoder.take(*size).and_then(|bytes| self.emit_bytes(&types[id], shape, bytes));
             }
             (Kind::Boolean, _) => Value::Boolean(self.decoder.read_boolean()?),
+            // Only `time-millis` has this shape. It gets the unit of `time-micros`, since both may share a column.
+            (Kind::Int, ShapeKind::Long) => Value::Integer(self.decoder.read_int()? * 1000),
             (Kind::Int, _) => Value::Integer(self.decoder.read_int()?),
             (Kind::Long, _) => Value::Integer(self.decoder.read_long()?),
             (Kind::Float, _) => Value::Float(f32::from_le_bytes(self.decoder.read_array()?).into()),
