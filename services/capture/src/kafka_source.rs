@@ -242,6 +242,23 @@ impl Source for KafkaSource {
         })
     }
 
+    fn is_compacted(&mut self) -> BoxFuture<'_, Result<bool, Error>> {
+        Box::pin(async move {
+            let topic = &self.topic;
+            let settings = self.client.topic_settings(topic).await.map_err(|error| match error.code() {
+                Some(ErrorCode::TopicAuthorizationFailed) => stopped(format!(
+                    "the account may not read the cleanup policy of topic {topic}; allow the operation DESCRIBE_CONFIGS on it"
+                )),
+                _ => classify(&error),
+            })?;
+            let policy =
+                settings.into_iter().find(|setting| setting.name == "cleanup.policy").and_then(|one| one.value);
+            let policy =
+                policy.ok_or_else(|| stopped(format!("the brokers report no cleanup policy of topic {topic}")))?;
+            Ok(policy.contains("compact"))
+        })
+    }
+
     fn connection(&self, partition: i32) -> u64 {
         self.leaders.get(&partition).and_then(|(leader, _)| self.numbers.get(leader)).copied().unwrap_or_default()
     }

@@ -18,6 +18,8 @@ pub enum PlantedBug {
     HoleIgnored,
     /// A scan also removes the rows whose records were deleted by retention.
     ScanIgnoresLogStart,
+    /// A scan also removes the rows of lost records from a topic that is not compacted.
+    EachHoleIsCompaction,
     /// After a divergence, the writer continues where the leader's next epoch begins, even if it has read other epochs there.
     OnlyLastEpoch,
     /// The search for a divergence compares no records, so it takes an epoch with the same number for the same epoch.

@@ -104,6 +104,9 @@ pub trait Source: Send {
     /// Reads any of the partitions, and does not wait for new records. Over several calls, each partition gets its turn.
     fn fetch<'a>(&'a mut self, fetch: &'a Fetch) -> BoxFuture<'a, BTreeMap<i32, PartitionRead>>;
 
+    /// Whether the topic's cleanup policy includes compaction.
+    fn is_compacted(&mut self) -> BoxFuture<'_, Result<bool, Error>>;
+
     /// Identifies the connection of the partition's last response. A log can be replaced by an older copy only while its broker
     /// is stopped, so never within one connection.
     fn connection(&self, partition: i32) -> u64;

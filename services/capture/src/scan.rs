@@ -100,7 +100,8 @@ impl Scan {
         Ok(next > offset || is_finished)
     }
 
-    /// The rows whose keys have been deleted. The log starts must have been read after the last response.
+    /// The rows whose keys have been deleted. The log starts must have been read after the last response. A partition
+    /// without one is not compacted.
     pub(crate) fn into_obsolete_rows(self, log_start: impl Fn(i32) -> Option<Offset>) -> Vec<(KeyHash, Version)> {
         let Self { mut rows, verdicts, position, .. } = self;
         let mut verdicts = verdicts.into_iter();

@@ -3,7 +3,7 @@
 
 use k8s_openapi::api::core::v1::{ConfigMap, Secret};
 use kube_core::ResourceExt;
-use odradek_crds::capture::ValueFormat;
+use odradek_crds::capture::{CaptureMode, ValueFormat};
 use odradek_crds::cluster::Listener;
 use odradek_crds::security::AuthenticationType;
 use odradek_crds::user::{AclOperation, AclResource, AclResourceType, AclRule};
@@ -140,16 +140,19 @@ fn check_access(capture: &Capture, cluster: &ReferencedCluster) -> Result<(), Va
     Ok(())
 }
 
-/// `spec.acls` come first, so that errors have their indexes. The permission to read a topic includes its schemas.
+/// `spec.acls` come first, so that errors have their indexes. The permission to read a topic includes its schemas. In the mode
+/// `Latest`, the pod also asks whether the topic is compacted.
 fn acls(capture: &Capture) -> Vec<AclRule> {
-    let rule = |type_, name: String| AclRule {
+    let rule = |type_, name: String, operations| AclRule {
         type_: None,
         resource: AclResource { type_, name: Some(name), pattern_type: None },
-        operations: vec![AclOperation::Read],
+        operations,
         host: None,
     };
-    let topics = capture.spec.topics.iter().map(|of| rule(AclResourceType::Topic, of.name.clone()));
-    let group = rule(AclResourceType::Group, capture.group_id());
+    let mut on_topics = vec![AclOperation::Read];
+    on_topics.extend((capture.spec.mode == Some(CaptureMode::Latest)).then_some(AclOperation::DescribeConfigs));
+    let topics = capture.spec.topics.iter().map(|of| rule(AclResourceType::Topic, of.name.clone(), on_topics.clone()));
+    let group = rule(AclResourceType::Group, capture.group_id(), vec![AclOperation::Read]);
     capture.spec.acls.iter().cloned().chain(topics).chain([group]).collect()
 }
 

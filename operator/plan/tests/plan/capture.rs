@@ -100,6 +100,11 @@ fn the_user_may_read_only_the_topics_and_the_group_and_can_log_in_to_the_registr
         );
         assert_eq!(spec["authorization"]["acls"], expected);
     }
+    let latest = validate(&capture("{mode: Latest}"), Some(&cluster("plain")), Some("certs")).unwrap();
+    assert_eq!(
+        json!(latest.user.unwrap().spec)["authorization"]["acls"][0]["operations"],
+        json!(["Read", "DescribeConfigs"])
+    );
 }
 
 #[test]

@@ -122,7 +122,10 @@ impl Session<'_> {
     }
 
     async fn finish_scan(&mut self) -> Result<(), Error> {
-        let logs = self.logs().await?;
+        // Other topics get holes if a restore gives records up. The rows of those records may be their last copies.
+        let is_compacted = self.context.planted.has(PlantedBug::EachHoleIsCompaction)
+            || self.context.ports.source.is_compacted().await?;
+        let logs = if is_compacted { self.logs().await? } else { BTreeMap::new() };
         let Stage::Confirming(scan) = std::mem::take(&mut self.scan) else {
             unreachable!("the caller has checked the stage")
         };

@@ -76,6 +76,7 @@ const RARE_EVENTS: &[&str] = &[
     "old claim restored",
     "old leader elected",
     "old version created again",
+    "records given up",
     "restart",
     "restore",
     "resume",
@@ -141,8 +142,8 @@ fn a_seed_determines_its_history() {
 #[test]
 fn each_planted_bug_is_found() {
     use odradek_capture::PlantedBug::{
-        AbortedRecordsRead, ClaimNotChecked, ClaimNotCompleted, EpochsAlwaysTrusted, FailedLookupIsBadRecord,
-        HoleIgnored, NewConnectionNotChecked, NoMarker, OnlyLastEpoch, ScanIgnoresLogStart,
+        AbortedRecordsRead, ClaimNotChecked, ClaimNotCompleted, EachHoleIsCompaction, EpochsAlwaysTrusted,
+        FailedLookupIsBadRecord, HoleIgnored, NewConnectionNotChecked, NoMarker, OnlyLastEpoch, ScanIgnoresLogStart,
     };
     use odradek_capture_iceberg::PlantedBug::{
         DeletionAfterTimeout, MergeKeepsDeletedRows, OnlyProperty, OnlySummary, PositionNotCompared,
@@ -165,6 +166,7 @@ fn each_planted_bug_is_found() {
         (Bug::Table(StaleIndex), Violation::Repeated, 67),
         (Bug::Table(MergeKeepsDeletedRows), Violation::Repeated, 64),
         (Bug::Writer(HoleIgnored), Violation::Stale, 161),
+        (Bug::Writer(EachHoleIsCompaction), Violation::Lost, 16),
         (Bug::Writer(ScanIgnoresLogStart), Violation::Lost, 45),
     ];
     for (bug, expected, first_seed) in bugs {

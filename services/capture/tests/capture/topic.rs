@@ -125,6 +125,10 @@ impl Source for TestTopic {
         Box::pin(std::future::ready(reads.collect()))
     }
 
+    fn is_compacted(&mut self) -> BoxFuture<'_, Result<bool, Error>> {
+        Box::pin(std::future::ready(Ok(false)))
+    }
+
     fn connection(&self, _partition: i32) -> u64 {
         self.0.lock().connection
     }

@@ -177,7 +177,7 @@ impl Checker<'_> {
         due.map(|(_, record)| record).filter(|record| {
             let is_gone = match record.removal {
                 None => false,
-                Some(Removal::Compaction | Removal::Truncation) => true,
+                Some(Removal::Compaction | Removal::GiveUp | Removal::Truncation) => true,
                 // Once retention has passed the position, the leader no longer reports a divergence before it.
                 Some(Removal::Retention) => record.reuses_offset || contains(&content.gaps, record),
             };

@@ -101,6 +101,10 @@ pub(super) fn cause(world: &mut World, event: Event) {
             topic.compact(partition, random);
             journal.count("compaction", partition);
         }
+        Event::GiveUp => {
+            topic.give_up(partition, random);
+            journal.count("records given up", partition);
+        }
         Event::Retention => {
             let start = topic.delete_oldest(partition, random);
             journal.count("retention", format_args!("{partition}: to {start}"));

@@ -109,7 +109,7 @@ impl Checker<'_> {
                 // Otherwise the row may come from a partition that was read after another program had deleted the later one.
                 None => !content.deleted.contains(&last_id),
                 Some(Removal::Compaction) => self.must_be_found(content, row, last),
-                Some(Removal::Retention | Removal::Truncation) => false,
+                Some(Removal::Retention | Removal::GiveUp | Removal::Truncation) => false,
             };
             (is_due && !contains(&content.accepted, last))
                 .then(|| (Violation::Stale, format!("{row:?} outlives {last:?}")))

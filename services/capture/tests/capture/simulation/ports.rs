@@ -21,7 +21,7 @@ use odradek_records::SchemaId;
 use parking_lot::Mutex;
 
 use super::lake::URL;
-use super::profile::Target;
+use super::profile::{Event, Target};
 use super::values::{UNUSABLE_SCHEMA, schema};
 use super::world::{Change, Service, World};
 
@@ -330,6 +330,11 @@ impl Source for Link {
             let failed = |partition: &i32| (*partition, PartitionRead::Failed(Timeout.into()));
             self.read(Service::Brokers, respond).await.unwrap_or_else(|_| fetch.cursors.keys().map(failed).collect())
         })
+    }
+
+    fn is_compacted(&mut self) -> BoxFuture<'_, Result<bool, Error>> {
+        let is_compacted = |world: &mut World| world.profile.events.contains(&Event::Compaction);
+        Box::pin(async move { Ok(self.read(Service::Brokers, is_compacted).await?) })
     }
 
     fn connection(&self, _: i32) -> u64 {

@@ -40,6 +40,8 @@ pub(super) enum Event {
     Election,
     Compaction,
     Retention,
+    /// A restore continues without some records in the middle of a log.
+    GiveUp,
     Divergence(Loss),
     Recreation,
     /// A copy with the same records and another id replaces the topic.
@@ -83,8 +85,9 @@ impl Profile {
         };
         // A copy and a restored log are recognised by their records, so these must still exist.
         let [election, old_leader, restore] = [Loss::Election, Loss::OldLeader, Loss::Restore].map(Event::Divergence);
-        let losses: &[Event] = match random.within(0, 5) {
+        let losses: &[Event] = match random.within(0, 6) {
             0 => &[Event::Mirror],
+            2 => &[Event::GiveUp, Event::GiveUp, Event::Retention],
             1 => &[restore, restore, election, Event::Election, Event::Recreation],
             _ => &[Event::Compaction, Event::Retention, election, old_leader, Event::Recreation],
         };

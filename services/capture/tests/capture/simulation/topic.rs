@@ -23,6 +23,7 @@ pub(super) const NAME: &str = "orders";
 pub(super) enum Removal {
     Compaction,
     Retention,
+    GiveUp,
     Truncation,
 }
 
@@ -235,6 +236,13 @@ impl Topic {
                 last.get(&record.key) == Some(&record.offset) && (keeps_tombstones || record.value != Value::Tombstone);
             record.offset < end && record.key.is_some() && !is_needed
         });
+    }
+
+    pub(super) fn give_up(&mut self, partition: usize, random: &mut Random) {
+        let log = &self.logs[partition];
+        let end = log.stable_end().min(log.batches.last().map_or(0, |active| active.offsets.start));
+        let lost = end - random.within(1, 10)..end;
+        self.remove(partition, Removal::GiveUp, |record| lost.contains(&record.offset));
     }
 
     /// Moves the log start, possibly into a batch, and returns it.
