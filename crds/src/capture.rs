@@ -268,6 +268,8 @@ pub enum RestartFrom {
     Beginning,
     /// Behind the last record.
     End,
+    /// Where the table has stopped, for a restored copy of its topic.
+    Position,
 }
 
 /// The decision to continue a partition that has diverged at another offset.

@@ -65,8 +65,8 @@ pub(crate) struct Arguments {
     /// its table stops before it.
     #[arg(long, value_enum, value_name = "ACTION", default_value_t = OnBadRecord::Keep)]
     pub(super) on_bad_record: OnBadRecord,
-    /// Continue a table with the topic that has replaced its earlier topic: `ID=beginning` or `ID=end`, with the id of the
-    /// new topic; may be repeated.
+    /// Continue a table with the topic that has replaced its earlier topic: `ID=beginning`, `ID=end`, or `ID=position` for a
+    /// restored copy, with the id of the new topic; may be repeated.
     #[arg(long, value_name = "ID=WHERE", value_parser = parse_restart, allow_hyphen_values = true)]
     pub(super) restart: Vec<(TopicId, RestartFrom)>,
     /// Continue a table that has stopped at a divergence: in this partition, go back from offset FROM to the first offset that
@@ -176,6 +176,7 @@ pub(super) enum OnBadRecord {
 pub(super) enum RestartFrom {
     Beginning,
     End,
+    Position,
 }
 
 #[derive(Clone, Copy, Debug, ValueEnum)]
@@ -246,5 +247,5 @@ fn parse_storage(text: &str) -> Result<StoreUrl, String> {
 
 fn parse_restart(text: &str) -> Result<(TopicId, RestartFrom), &'static str> {
     let parse = |(id, from): (&str, &str)| Some((id.parse().ok()?, RestartFrom::from_str(from, true).ok()?));
-    text.split_once('=').and_then(parse).ok_or("expected the id of a topic, followed by =beginning or =end")
+    text.split_once('=').and_then(parse).ok_or("expected the id of a topic, followed by =beginning, =end or =position")
 }

@@ -76,6 +76,7 @@ fn tables(arguments: &Arguments) -> Result<Vec<TableOptions>> {
     let restart = |&(topic_id, from)| match from {
         arguments::RestartFrom::Beginning => Restart { topic_id, from: RestartFrom::Beginning },
         arguments::RestartFrom::End => Restart { topic_id, from: RestartFrom::End },
+        arguments::RestartFrom::Position => Restart { topic_id, from: RestartFrom::Position },
     };
     let restarts: Vec<Restart> = arguments.restart.iter().map(restart).collect();
     let is_captured = |resume: &&ResumeAt| arguments.topics.iter().any(|topic| topic.name == resume.topic);

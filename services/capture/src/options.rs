@@ -87,6 +87,8 @@ pub enum RestartFrom {
     Beginning,
     /// Behind the last record.
     End,
+    /// At the table's position, or where the logs diverge. The topic is a restored copy that may lack the newest records.
+    Position,
 }
 
 /// The user's decision where a partition has diverged. It has an effect only if the writer would otherwise stop at `from`.

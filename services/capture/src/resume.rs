@@ -37,7 +37,7 @@ pub(crate) async fn find_start(
                 first.partitions.get(&partition).map_or(0, |position| position.start.unwrap_or(log.end))
             }
             (Some(RestartFrom::End), _) => log.end,
-            (Some(RestartFrom::Beginning) | None, _) => log.start,
+            (Some(RestartFrom::Beginning | RestartFrom::Position) | None, _) => log.start,
         };
         (partition, PartitionPosition::at(offset))
     };
@@ -49,6 +49,13 @@ pub(crate) async fn find_start(
     let mut position = Position { topic_id: topic.id, partitions, scan };
     let Some(stored) = stored else { return Ok(Start { position, replacement: None }) };
     let replacement = Some(format!("{} is replaced by {}", stored.topic_id, topic.id));
+    if restart.is_some_and(|restart| restart.from == RestartFrom::Position) {
+        // The session checks each of these positions before it reads any record.
+        position
+            .partitions
+            .extend(stored.partitions.into_iter().filter(|(partition, _)| *partition < topic.partitions));
+        return Ok(Start { position, replacement });
+    }
     if restart.is_some() {
         for (partition, old) in stored.partitions.iter().filter(|_| options.mode.is_latest()) {
             position.scan.exempt(*partition, 0..old.next_offset);
@@ -67,8 +74,8 @@ pub(crate) async fn find_start(
         let Comparison::Same(epoch) = comparison else {
             return Err(stopped(format!(
                 "topic {} has the id {new}, but the table was written from {}, and partition {partition} does not contain \
-                 the table's last record before offset {}; to add the new topic's records to this table, pass \
-                 --restart={new}=beginning or --restart={new}=end",
+                 the table's last record before offset {}; if it is a restored copy, pass --restart={new}=position; to add \
+                 the records of another topic to this table, pass --restart={new}=beginning or --restart={new}=end",
                 options.topic,
                 stored.topic_id,
                 old.next_offset,

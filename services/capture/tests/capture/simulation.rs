@@ -78,6 +78,7 @@ const RARE_EVENTS: &[&str] = &[
     "old version created again",
     "records given up",
     "restart",
+    "restart at the position",
     "restore",
     "resume",
     "row dropped by retention",

@@ -260,11 +260,17 @@ impl History {
         let is_latest = world.profile.mode.is_latest();
         let cause = if is_latest { "expiry by another program" } else { "rows deleted by another program" };
         let has_lost_rows = world.journal.has("rollback") || world.journal.has(cause);
-        if reason.contains("--restart=") && world.journal.has("topic recreated") {
+        let is_restored = world.journal.has("topic replaced by a copy") && world.journal.has("truncation");
+        if reason.contains("--restart=") && (is_restored || world.journal.has("topic recreated")) {
             let topic_id = world.topic.id();
-            if reason.contains(&format!("--restart={topic_id}=beginning")) {
-                world.journal.count("restart", &reason);
-                self.restarts = vec![Restart { topic_id, from: RestartFrom::Beginning }];
+            let (word, from, event) = if is_restored {
+                ("position", RestartFrom::Position, "restart at the position")
+            } else {
+                ("beginning", RestartFrom::Beginning, "restart")
+            };
+            if reason.contains(&format!("--restart={topic_id}={word}")) {
+                world.journal.count(event, &reason);
+                self.restarts = vec![Restart { topic_id, from }];
                 self.writers[index] = None;
             }
         } else if let Some((_, advice)) = reason.split_once("--resume=").filter(|_| world.journal.has("truncation")) {

@@ -86,7 +86,7 @@ impl Profile {
         // A copy and a restored log are recognised by their records, so these must still exist.
         let [election, old_leader, restore] = [Loss::Election, Loss::OldLeader, Loss::Restore].map(Event::Divergence);
         let losses: &[Event] = match random.within(0, 6) {
-            0 => &[Event::Mirror],
+            0 => &[Event::Mirror, election],
             2 => &[Event::GiveUp, Event::GiveUp, Event::Retention],
             1 => &[restore, restore, election, Event::Election, Event::Recreation],
             _ => &[Event::Compaction, Event::Retention, election, old_leader, Event::Recreation],

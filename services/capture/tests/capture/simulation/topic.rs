@@ -146,7 +146,8 @@ impl Topic {
 
     pub(super) fn replace_with_copy(&mut self) {
         self.copies += 1;
-        for log in &mut self.logs {
+        // A mirror has epochs of its own. A restored topic keeps them, and only such a copy lacks records.
+        for log in self.logs.iter_mut().filter(|log| !log.has_lost_batches) {
             log.epoch_starts.clear();
             log.batches.iter_mut().for_each(|batch| batch.epoch = 0);
         }
