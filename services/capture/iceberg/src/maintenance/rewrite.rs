@@ -24,6 +24,9 @@ const MAX_SEARCHED_ENTRIES: usize = 20_000;
 /// Bounds the requests of one step.
 const MAX_REWRITTEN_MANIFESTS: usize = 256;
 
+/// The day of the timestamp -1, which means that a record has none. Retention cannot tell the age of these rows, and keeps them.
+const UNKNOWN_DAY: i32 = -1;
+
 struct SmallFile {
     path: String,
     size: i64,
@@ -48,10 +51,19 @@ pub(super) async fn commit(table: &mut Table, draft: Draft, operation: &str) -> 
 
 /// Removes the days that have ended before `cutoff_ms`. Returns the number of their files.
 pub(super) async fn drop_days(table: &mut Table, cutoff_ms: i64) -> Result<usize, Error> {
-    let is_old = move |day: i32| i64::from(day) < cutoff_ms.div_euclid(DAY_MS);
-    let spec_id = table.metadata().default_spec_id;
-    let affected = rewritable(table).filter(|one| one.days(spec_id).is_some_and(|days| is_old(*days.start())));
-    let affected: Vec<&Manifest> = affected.take(MAX_REWRITTEN_MANIFESTS).collect();
+    let is_old = move |day: i32| i64::from(day) < cutoff_ms.div_euclid(DAY_MS) && day != UNKNOWN_DAY;
+    let (spec_id, mut affected) = (table.metadata().default_spec_id, Vec::new());
+    for manifest in rewritable(table) {
+        let Some(days) = manifest.days(spec_id).filter(|_| affected.len() < MAX_REWRITTEN_MANIFESTS) else { continue };
+        let mut is_affected = is_old(*days.start());
+        if *days.start() == UNKNOWN_DAY && *days.end() > UNKNOWN_DAY {
+            for entry in table.config.storage.read_manifest(manifest).await? {
+                let entry = entry?;
+                is_affected |= entry.is_live() && entry.file.day.is_some_and(is_old);
+            }
+        }
+        affected.extend(is_affected.then_some(manifest));
+    }
     if affected.is_empty() {
         return Ok(0);
     }

@@ -154,6 +154,7 @@ impl Checker<'_> {
     fn is_too_old(&self, record: &Record) -> bool {
         !matches!(self.profile.target, Target::Files(_))
             && self.profile.maintenance == Maintenance::Own { retention: Some(RETENTION) }
+            && record.timestamp_ms != -1
             && record.timestamp_ms < START_MS - RETENTION.as_millis() as i64
     }
 
