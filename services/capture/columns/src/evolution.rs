@@ -26,6 +26,9 @@ const MAX_MAPPING_BYTES: usize = 250 * MAX_COLUMNS;
 /// The names on the way to each column of a primitive type, which a file's footer repeats for every row group.
 const MAX_PATH_BYTES: usize = 250 * MAX_COLUMNS;
 
+/// The JSON of all versions of a table's schema, which its metadata keeps. Metadata above 64 MiB can no longer be loaded.
+const MAX_HISTORY_BYTES: usize = 32 << 20;
+
 /// The highest id from which new ids are counted. Iceberg reserves the ids near `i32::MAX`.
 const MAX_LAST_COLUMN_ID: i32 = 1 << 30;
 
@@ -50,6 +53,8 @@ const RESERVED_NAMES: [&str; 8] = [
 pub struct Columns {
     stored: Stored,
     pub(crate) kafka_ids: KafkaIds,
+    /// The versions of the schema that the table keeps.
+    versions: usize,
 }
 
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -92,6 +97,12 @@ impl Columns {
         Stored { last_column_id: schema.highest_id(), schema, mapping }.try_into().expect("the initial schema is valid")
     }
 
+    /// Notes how many versions of its schema the table keeps, which bounds further changes.
+    #[must_use]
+    pub fn with_versions(self, versions: usize) -> Self {
+        Self { versions, ..self }
+    }
+
     /// The table's schema.
     pub fn schema(&self) -> &TableSchema {
         &self.stored.schema
@@ -122,7 +133,7 @@ impl Columns {
         let mut binder = Binder { mapping, last_column_id, targets: vec![None; shape.size] };
         binder.bind_fields(fields, &mut schema.fields, None);
         let Binder { mapping, last_column_id, targets } = binder;
-        let wider = Self { stored: Stored { schema, last_column_id, mapping }, kafka_ids: self.kafka_ids };
+        let wider = Self { stored: Stored { schema, last_column_id, mapping }, ..*self };
         let wider = (wider != *self).then_some(wider);
         wider.iter().try_for_each(Self::check_size)?;
         Ok(Planned { plan: Plan { decoder, targets }, wider })
@@ -144,6 +155,12 @@ impl Columns {
             > MAX_PATH_BYTES
         {
             format!("the full names of the table's nested columns would take more than {MAX_PATH_BYTES} bytes")
+        } else if self.versions * serde_json::json!(self.schema()).to_string().len() > MAX_HISTORY_BYTES {
+            return Err(BadRecord(format!(
+                "this schema needs a change of the table, whose {} earlier schemas already fill its metadata; let another \
+                 program remove the unused ones, or use another topic",
+                self.versions
+            )));
         } else {
             return Ok(());
         };
@@ -181,7 +198,7 @@ impl TryFrom<Stored> for Columns {
         }
         // Another program may have dropped columns.
         stored.mapping.columns.retain(|id, _| ids.contains(id));
-        Ok(Self { kafka_ids: KafkaIds::find(&stored.schema)?, stored })
+        Ok(Self { kafka_ids: KafkaIds::find(&stored.schema)?, stored, versions: 1 })
     }
 }
 

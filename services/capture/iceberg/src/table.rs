@@ -196,7 +196,8 @@ impl View {
             metadata.table_uuid.parse::<Uuid>().map_err(|error| unusable(format!("its UUID is invalid: {error}")))?;
         let mapping = metadata.properties.get(MAPPING_PROPERTY).map(String::as_str);
         let columns = Columns::new(metadata.schema().clone(), metadata.last_column_id, mapping)
-            .map_err(|error| unusable(error.to_string()))?;
+            .map_err(|error| unusable(error.to_string()))?
+            .with_versions(metadata.schemas.len());
         let manifests = match (metadata.current_snapshot(), old) {
             (None, _) => Vec::new(),
             (current, Some(old)) if old.metadata.current_snapshot() == current => old.manifests.clone(),

@@ -102,6 +102,15 @@ fn long_names_above_many_columns_do_not_make_a_footer_too_large_to_read() {
 }
 
 #[test]
+fn a_table_with_very_many_schemas_gets_no_further_one() {
+    let (known, new, mut table) = (avro(&json!({"a": "int"})), avro(&json!({"b": "int"})), Table::new());
+    table.plan(&known);
+    let columns = table.columns.with_versions(100_000);
+    assert!(columns.plan(&known).is_ok_and(|planned| planned.wider.is_none()));
+    assert!(columns.plan(&new).unwrap_err().0.contains("100000 earlier schemas"));
+}
+
+#[test]
 fn a_huge_decimal_makes_a_bad_record() {
     let decimal = |scale| json!({"type": "bytes", "logicalType": "decimal", "precision": u32::MAX, "scale": scale});
     for (scale, bytes) in [(0, 100_000), (u32::MAX, 1)] {
