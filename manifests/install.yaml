@@ -5701,7 +5701,7 @@ spec:
                 type: string
               maxKeys:
                 description: |-
-                  For the mode Latest: the maximum number of keys of each table. Defaults to 2000000. Each key needs up to 125 bytes
+                  For the mode Latest: the maximum number of keys of each table. Defaults to 2000000. Each key needs up to 140 bytes
                   of memory.
                 format: int32
                 minimum: 1
@@ -5762,6 +5762,7 @@ spec:
                       enum:
                       - Beginning
                       - End
+                      - Position
                       type: string
                     topicId:
                       description: Id of the new topic.
