@@ -374,6 +374,16 @@ impl ReplicaFolder {
         now_ms: Timestamp,
         recovery: &mut LogRecovery<'_>,
     ) -> Result<OpenedLog, LogError> {
+        // Whichever step has failed, the repair needs the epochs to tell whether a leader has this log's committed records.
+        self.recover_partition(spec, now_ms, recovery).inspect_err(|_| self.note_committed_epochs(spec))
+    }
+
+    fn recover_partition(
+        &self,
+        spec: &ReplicaSpec<'_>,
+        now_ms: Timestamp,
+        recovery: &mut LogRecovery<'_>,
+    ) -> Result<OpenedLog, LogError> {
         let at = TopicPartition { topic: spec.topic.clone(), partition: spec.index };
         let dir = self.dir(spec.topic, spec.index);
         self.clear_stale_checkpoints(&at)?;
@@ -430,8 +440,7 @@ impl ReplicaFolder {
             expected: (!spec.is_new).then_some(expected),
             reserve: Some(self.reserve_for(spec.topic)),
         };
-        let opened = self.open_log(options, is_identified, now_ms, recovery);
-        let (mut log, report) = opened.inspect_err(|_| self.note_committed_epochs(spec, high_watermark))?;
+        let (mut log, report) = self.open_log(options, is_identified, now_ms, recovery)?;
         let lost_end = find_lost_end(&log, &report, spec.is_lost, end_at_stop)?;
         if spec.is_sole && lost_end.is_some_and(|end| end.has_cut_files) {
             recover_own_end(&mut log, spec.leader_epoch, now_ms)?;

@@ -55,7 +55,13 @@ impl ReplicaFolder {
     }
 
     /// Reads these leader epochs after a log could not be opened.
-    pub(super) fn note_committed_epochs(&self, spec: &ReplicaSpec<'_>, high_watermark: Offset) {
+    pub(super) fn note_committed_epochs(&self, spec: &ReplicaSpec<'_>) {
+        if spec.is_new {
+            // The checkpoints and the directory may still be those of an earlier topic.
+            return;
+        }
+        let at = TopicPartition { topic: spec.topic.clone(), partition: spec.index };
+        let high_watermark = self.previous.lock().offsets(&at).0;
         let dir = self.dir(spec.topic, spec.index);
         let epoch_at = |offset| read_leader_epoch_at(self.disk.as_ref(), &dir, offset);
         let found =
@@ -69,7 +75,6 @@ impl ReplicaFolder {
             _ if allows_loss => CommittedEpochs::new(-1, [None; 2], allows_loss),
             _ => return,
         };
-        let at = TopicPartition { topic: spec.topic.clone(), partition: spec.index };
         self.committed_epochs.lock().insert(at, epochs);
     }
 

@@ -296,6 +296,59 @@ fn a_listed_replica_keeps_its_high_watermark_if_it_loses_its_topic_id() {
     assert_eq!(second.replica("orders").checkpointed_offsets().high_watermark, 3);
 }
 
+/// A killed broker whose listed replica has three committed records, and its metadata.
+fn killed_with_committed_records(allows_loss: bool) -> (Rig, Image) {
+    let rig = Rig::new();
+    let (name, value) = ("unclean.leader.election.enable".to_owned(), Some(allows_loss.to_string()));
+    let setting = TopicSettingRecord { topic_id: vec![1; 16].into(), name, value };
+    let image = changed(&with_topic(&Image::empty(), 1, "orders", None), [setting.into()]);
+    let first = rig.start_and_create(&image);
+    for sequence in 0..3 {
+        append(&first.replica("orders"), sequence);
+    }
+    first.broker.replicas.folder.checkpoint_high_watermarks(&*first.broker.replicas).unwrap();
+    first.broker.replicas.store_ids();
+    rig.kill();
+    (rig, image)
+}
+
+/// Starts a broker that cannot open that log. Returns whether its repair must keep the records if the leader lacks them, or `None`
+/// if the repair only knows how long the leader's log has to be.
+fn offline_log_must_be_kept(rig: &Rig, image: &Image) -> Option<bool> {
+    let started = rig.start(image);
+    assert_eq!(started.broker.replicas.offline_replicas(), [at("orders")]);
+    let (high_watermark, epochs) = started.broker.replicas.folder.previous_high_watermark(&at("orders"));
+    assert_eq!(high_watermark, 3);
+    epochs.map(|epochs| epochs.must_be_kept(0))
+}
+
+#[test]
+fn a_topic_that_allows_the_loss_gives_up_an_offline_log_even_without_its_epochs() {
+    for (allows_loss, has_epochs, must_be_kept) in
+        [(false, true, Some(true)), (false, false, None), (true, true, Some(false)), (true, false, Some(false))]
+    {
+        let (rig, image) = killed_with_committed_records(allows_loss);
+        if !has_epochs {
+            rig.disk.corrupt(Path::new("/data/orders-0/leader-epoch-checkpoint"), 0, 0xff);
+        }
+        rig.fail(DiskOperation::Open, "orders-0/00000000000000000000.log");
+        assert_eq!(offline_log_must_be_kept(&rig, &image), must_be_kept, "loss: {allows_loss}, epochs: {has_epochs}");
+    }
+}
+
+/// Without the epochs, the repair would replace the log by any leader's log that is long enough, even an older copy with other records.
+#[test]
+fn an_offline_log_keeps_its_epochs_if_a_step_before_its_recovery_has_failed() {
+    for allows_loss in [false, true] {
+        let (rig, image) = killed_with_committed_records(allows_loss);
+        rig.disk.remove_file(Path::new("/data/orders-0/partition.metadata")).unwrap();
+        // The start reads the list once for all directories, and once more for a log without a topic id.
+        let path_suffix = "replica-ids".to_owned();
+        rig.disk.inject(Fault { operation: DiskOperation::Open, path_suffix, after: 1, times: 1 });
+        assert_eq!(offline_log_must_be_kept(&rig, &image), Some(!allows_loss));
+    }
+}
+
 #[test]
 fn a_new_topic_does_not_adopt_a_log_without_a_topic_id_that_cannot_be_renamed() {
     let rig = Rig::new();
