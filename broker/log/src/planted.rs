@@ -63,6 +63,8 @@ pub enum PlantedBug {
     ShutdownFillsReserve,
     /// The reserve of the volume has only bytes, so logs take the last inode.
     InodesNotReserved,
+    /// A log whose directory was deleted writes its files again, except for the confirmation.
+    ConfirmationNotRewritten,
 }
 
 /// The planted bug that is switched on, if any.

@@ -399,6 +399,7 @@ impl ReplicaFolder {
         }
         // Without its high watermark, a follower would let any leader truncate its committed records.
         let is_listed = is_new && !spec.is_new && known == Some(KnownDir::Present) && self.is_listed(spec)?;
+        let is_listed = is_listed && !self.planted.has(PlantedBug::HighWatermarkLostWithTopicId);
         let (expected, end_at_stop, first_dirty, (high_watermark, recovery_point, log_start_offset)) = {
             let mut previous = self.previous.lock();
             // The end is checked even without a topic id, since the damage that removed the id may have removed records too.

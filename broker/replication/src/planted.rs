@@ -28,6 +28,8 @@ pub enum PlantedBug {
     IdleFetchesNotCounted,
     /// A log that was restored from before a switch off takes its local start for the log start.
     SkippedRecordsTakenForDeleted,
+    /// A start drops the high watermark of a log that has lost its topic id.
+    HighWatermarkLostWithTopicId,
 }
 
 /// The planted bug that is switched on, if any.

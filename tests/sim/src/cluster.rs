@@ -39,7 +39,8 @@
 //!
 //! The same guarantees hold when the volume of one broker is restored from an earlier snapshot, even if all brokers
 //! were down in the meantime. The other replicas and another voter must have been complete, and nothing else may break
-//! until the broker is in sync.
+//! until the broker is in sync. Some runs end by breaking that rule: the only other replica is damaged and absent, and must
+//! then keep the last copy of the records (see `faults::last_copy`).
 //!
 //! Further losses of power, including on all machines at once, may lose records that no replica has fsynced, except in
 //! topics with `flush.messages=1`. Every partition must still get a leader again, and that leader must hold all

@@ -113,6 +113,10 @@ happenings! {
         VolumeRestored,
         /// The same while all brokers were down.
         VolumeRestoredInOutage,
+        /// The directory of a log was deleted under its running broker.
+        DirectoryDeletedWhileRunning,
+        /// A replica that had been damaged refused to truncate its log to an older copy of the other replica.
+        LastCopyKept,
         /// A log was damaged while its broker was down and every partition had another replica in sync.
         LogDamaged,
         LogDamagedBeyondBudget,

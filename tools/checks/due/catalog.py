@@ -75,9 +75,10 @@ FLUSHES = "cluster::compaction_loses_no_key"
 DELETIONS = "cluster::deleted_records_stay_deleted"
 LATE_MESSAGES = "cluster::transactions_survive_many_refusals"
 MOVES = "cluster::conditional_moves_and_changes"
+LAST_COPIES = "cluster::a_damaged_replica_keeps"
 TRANSACTION_BUGS = "cluster::every_planted_bug_about_transactions"
 COMPONENT_BUGS = "cluster::every_planted_bug_of_"
-OTHER_BUGS = "cluster:: " + skip(FLUSHES, DELETIONS, LATE_MESSAGES, MOVES, TRANSACTION_BUGS, COMPONENT_BUGS)
+OTHER_BUGS = "cluster:: " + skip(FLUSHES, DELETIONS, LATE_MESSAGES, MOVES, LAST_COPIES, TRANSACTION_BUGS, COMPONENT_BUGS)
 
 SIMULATIONS = [
     *target("sim", {
@@ -104,6 +105,7 @@ SIMULATIONS = [
         "deletions": histories("DELETION_SEEDS", f"--ignored {DELETIONS}", 2, Seeds(10_000, 100)),
         "late-messages": histories("LATE_SEEDS", f"--ignored {LATE_MESSAGES}", 2, Seeds(10_000, 150)),
         "moves": histories("COMMAND_SEEDS", f"--ignored {MOVES}", 2, Seeds(10_000, 100)),
+        "last-copies": histories("LAST_COPY_SEEDS", f"--ignored {LAST_COPIES}", 2, Seeds(10_000, 200)),
         "components": part(sim(f"--ignored {COMPONENT_BUGS}"), 15),
         "transactions": part(sim(f"--ignored {TRANSACTION_BUGS}"), 10),
         "cluster": part(sim(f"--ignored {OTHER_BUGS}"), 10),

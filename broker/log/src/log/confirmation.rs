@@ -11,6 +11,7 @@ use odradek_model::LeaderEpoch;
 
 use crate::file_names::{CONFIRMATION_PREFIX, parse_confirmation};
 use crate::log::Log;
+use crate::planted::PlantedBug;
 
 impl Log {
     /// The latest epoch that was stored as a confirmation, by this process or an earlier one.
@@ -54,6 +55,9 @@ impl Log {
 
     /// Creates the file of the confirmation again after the directory was lost. Leaves the fsync to the caller.
     pub(super) fn rewrite_confirmation(&self) -> Result<(), DiskError> {
+        if self.planted.has(PlantedBug::ConfirmationNotRewritten) {
+            return Ok(());
+        }
         if let Some(epoch) = self.confirmed_in {
             self.disk.open(&self.confirmation_path(epoch), OpenMode::Create)?;
         }

@@ -3,6 +3,7 @@
 
 mod backup;
 mod damage;
+mod last_copy;
 mod metadata_lag;
 mod only_volume;
 mod partial_store;

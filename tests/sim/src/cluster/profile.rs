@@ -180,6 +180,8 @@ pub struct Profile {
     pub absences: bool,
     /// Whether volumes are restored from snapshots.
     pub restores: bool,
+    /// Whether the history ends with damage on one replica and an older copy of the other one. Needs two replicas and three brokers.
+    pub endangers_last_copy: bool,
     /// Chance that a fetch is slow if the follower is not in sync.
     pub slow_copies: u64,
     /// Whether there is another topic, whose partitions have one replica each.
@@ -258,6 +260,9 @@ impl Profile {
     pub fn of_seed(seed: u64) -> Self {
         let profile =
             Self::with(seed, Emphasis::ALL[(seed % Emphasis::ALL.len() as u64) as usize]).with_random_stalls(seed);
+        // On links that stay slow, a copy of a whole log has no deadline.
+        let has_pairs = profile.replicas == 2 && profile.brokers > 2 && profile.emphasis != Emphasis::Links;
+        let profile = Self { endangers_last_copy: has_pairs && Random::new(seed ^ 0x1a67).per_mille(500), ..profile };
         if Random::new(seed ^ 0x6709).per_mille(250) {
             profile.with_group(&GroupProfile::of_seed(seed))
         } else {
@@ -300,6 +305,7 @@ impl Profile {
             compacts_transactions: false,
             absences: false,
             restores: emphasis != Emphasis::Faultless && Random::new(seed ^ 0x5a47).per_mille(400),
+            endangers_last_copy: false,
             slow_copies: 0,
             slow_flushes: false,
             sole: brokers > 1 && random.per_mille(200),

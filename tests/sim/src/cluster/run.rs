@@ -99,6 +99,9 @@ impl World {
         self.finish_tiering();
         self.count_exemptions();
         self.restore_and_adopt();
+        if self.profile.endangers_last_copy {
+            self.endanger_last_copy();
+        }
     }
 
     /// Starts the brokers, lets the administrator create the topics, and adds the other clients.

@@ -333,6 +333,32 @@ fn every_planted_bug_about_restored_volumes_is_found() {
     find_planted_bugs_in(with_restores, &bugs);
 }
 
+/// The other faults are short, so that these histories spend their time on the ending.
+fn with_last_copy(seed: u64) -> Profile {
+    let profile =
+        Profile { brokers: 3, replicas: 2, min_in_sync: 1, leaving: false, ..Profile::with(seed, Emphasis::Calm) };
+    Profile { endangers_last_copy: true, faults_ms: 2_000, transactions: false, ..profile }
+}
+
+#[test]
+#[ignore = "minutes: make sim-mistakes"]
+fn a_damaged_replica_keeps_the_records_that_an_older_copy_of_the_other_one_lacks() {
+    let expected: &[Happening] = &[Happening::DirectoryDeletedWhileRunning, Happening::LastCopyKept];
+    crate::histories::check_all(("ODRADEK_LAST_COPY_SEEDS", 200), with_last_copy, run, &[expected]);
+}
+
+#[test]
+#[ignore = "minutes: make sim-mistakes"]
+fn every_planted_bug_about_last_copies_is_found() {
+    find_planted_bugs_in(
+        with_last_copy,
+        &[
+            (Planted::Log(LogBug::ConfirmationNotRewritten), &[CommittedRecordLost]),
+            (Planted::Replication(ReplicationBug::HighWatermarkLostWithTopicId), &[CommittedRecordLost]),
+        ],
+    );
+}
+
 #[test]
 #[ignore = "minutes: make sim-mistakes"]
 fn every_planted_bug_about_repeated_losses_of_power_is_found() {

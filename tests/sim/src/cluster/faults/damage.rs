@@ -35,10 +35,10 @@ const LOWER_EPOCH: std::ops::Range<u64> = 13..16;
 const JOB_FIELDS: [u64; 4] = [22, 26, 60, 41];
 
 /// Disk calls of a start, roughly, before it reports the damage to the controller.
-const CALLS_OF_A_START: u64 = 40;
+pub(super) const CALLS_OF_A_START: u64 = 40;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Harm {
+pub(super) enum Harm {
     FlippedBit,
     /// In the records of a segment that recovery does not verify.
     OldBit,
@@ -88,7 +88,7 @@ impl World {
             return;
         }
         self.kill_for_a_while(id, Outage::ProcessDeath);
-        let Some((key, harm)) = self.harm_a_log(id, is_survived) else { return };
+        let Some((key, harm)) = self.harm_a_log(id, is_survived, None) else { return };
         if self.sim.random.per_mille(500) {
             // The start that finds the damage crashes too.
             let call = self.sim.random.between(0, CALLS_OF_A_START);
@@ -152,14 +152,21 @@ impl World {
         }
     }
 
-    /// Damages one log of a machine without a process, if one of them can be damaged so that recovery finds it.
-    fn harm_a_log(&mut self, id: usize, is_survived: bool) -> Option<(TopicIdPartition, Harm)> {
+    /// Damages one log of a machine without a process, if one of them can be damaged so that recovery finds it. `only` limits
+    /// the choice to one partition.
+    pub(super) fn harm_a_log(
+        &mut self,
+        id: usize,
+        is_survived: bool,
+        only: Option<TopicIdPartition>,
+    ) -> Option<(TopicIdPartition, Harm)> {
         let (disk, image) = (self.machines[id].disk.clone(), Arc::clone(&self.newest_image));
         disk.crash_at(None);
         let has_all_writes = folder::has_all_writes(&disk, &self.machines[id].boot_id);
         let is_closed = folder::has_clean_shutdown(&disk);
         let replicas: Vec<_> = image
             .partitions_on(BrokerId(id as i32))
+            .filter(|(key, ..)| only.is_none_or(|only| only == *key))
             .map(|(key, topic, _)| (key, TopicPartition { topic: topic.name.clone(), partition: key.partition }))
             .filter(|(key, named)| {
                 let topic_id = read_topic_id(&disk, &log_folder(&named.topic, named.partition));
@@ -191,6 +198,26 @@ impl World {
         }
         None
     }
+}
+
+/// Flips a bit in the records of one of the last batches below `end`. Returns false if there is no such batch.
+pub(super) fn flip_bit_below(
+    disk: &SimulatedDisk,
+    partition: &TopicPartition,
+    end: Offset,
+    random: &mut Random,
+) -> bool {
+    let target = Target::read(disk, partition, true);
+    let earlier = target.batches.iter().copied().rev().filter(|batch| batch.has_records && batch.next_offset <= end);
+    let latest: Vec<_> = earlier.take(10).collect();
+    if latest.is_empty() {
+        return false;
+    }
+    let batch = random.pick(&latest);
+    let path = log_folder(&partition.topic, partition.partition).join(&target.segments[batch.segment]);
+    let byte = random.between(HEADER_BYTES as u64, batch.size - 1);
+    disk.corrupt(&path, batch.position + byte, 1 << random.between(0, 7));
+    true
 }
 
 impl Target {

@@ -148,7 +148,7 @@ impl World {
 
     /// Whether the Lease records all metadata that the broker has, and another voter has it too (coordination.md, "Older copies
     /// of a voter").
-    fn keeps_metadata(&self, id: usize) -> bool {
+    pub(super) fn keeps_metadata(&self, id: usize) -> bool {
         let Some(lease) = self.sim.lease.object().filter(|_| !self.sim.lease.is_lost()) else { return false };
         let position = |machine: &Machine| {
             let (image, _) = MetadataLog::verify(&machine.disk, Path::new(METADATA)).ok()?;
@@ -176,6 +176,16 @@ impl World {
     /// Kills the brokers in `down`, among them the one with the snapshot, and starts them again.
     fn replace_volume(&mut self, id: usize, snapshot: SimulatedDisk, down: &[usize]) {
         self.kill_and_start(down);
+        self.mount_snapshot(id, snapshot);
+        self.sim.tally.note(if down.len() > 1 { Happening::VolumeRestoredInOutage } else { Happening::VolumeRestored });
+        self.forget_log_starts(id);
+        let epoch = self.newest_image.broker(BrokerId(id as i32)).map(|registered| registered.epoch);
+        self.restore = Restore::Done { id, epoch };
+        self.continue_restore(0);
+    }
+
+    /// Gives a broker that is down the older copy as its volume, sometimes on another machine.
+    pub(super) fn mount_snapshot(&mut self, id: usize, snapshot: SimulatedDisk) {
         self.machines[id].disk = snapshot;
         self.machines[id].was_restored = true;
         let is_other_machine = self.sim.random.per_mille(300);
@@ -183,11 +193,6 @@ impl World {
             self.machines[id].boot_id = self.sim.random.number().to_string();
         }
         self.sim.trace(|| format!("the volume of {id} is restored; another machine: {is_other_machine}"));
-        self.sim.tally.note(if down.len() > 1 { Happening::VolumeRestoredInOutage } else { Happening::VolumeRestored });
-        self.forget_log_starts(id);
-        let epoch = self.newest_image.broker(BrokerId(id as i32)).map(|registered| registered.epoch);
-        self.restore = Restore::Done { id, epoch };
-        self.continue_restore(0);
     }
 
     /// Whether the broker's volume was restored, and the broker is not in sync again yet.

@@ -44,6 +44,7 @@ const GROUPS: [(&str, Offset); 2] = [(CAUGHT_UP_GROUP, 0), ("ahead", 1_000)];
 
 #[derive(Debug, Default)]
 pub(in crate::cluster) struct BackupRun {
+    /// Switches the usual checkers off. The ending with a last copy sets it too.
     pub(in crate::cluster) has_had_disaster: bool,
     /// The stage of the cluster's latest restore.
     pub(in crate::cluster) stage: Option<RestoreStage>,
