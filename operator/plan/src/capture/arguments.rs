@@ -45,7 +45,9 @@ pub(super) fn arguments(capture: &Capture, of_files: Vec<String>) -> Vec<String>
     all.extend(options.into_iter().filter_map(|(option, value)| Some(format!("--{option}={}", value?))));
     all.extend((spec.maintenance == Some(TableMaintenance::External)).then(|| "--external-maintenance".to_owned()));
     all.extend(spec.restart.iter().map(|entry| format!("--restart={}={}", entry.topic_id, word(entry.from))));
-    all.extend(spec.resume.iter().map(|of| format!("--resume={}:{}:{}={}", of.topic, of.partition, of.from, of.to)));
+    // An entry may outlast its topic in the spec, and the program does not start with such an option.
+    let resumes = spec.resume.iter().filter(|entry| spec.topics.iter().any(|topic| topic.name == entry.topic));
+    all.extend(resumes.map(|of| format!("--resume={}:{}:{}={}", of.topic, of.partition, of.from, of.to)));
     all.extend(of_files);
     // The name of a topic may begin with a dash.
     all.push("--".to_owned());

@@ -71,6 +71,7 @@ fn a_refused_capture_names_the_field() {
         ("{topics: [{name: a-orders}, {name: salaries}], listener: plain}", "NameNotAllowed", "spec.topics"),
         ("{groupId: billing}", "NameNotAllowed", "spec.groupId"),
         ("{acls: [{resource: {type: topic, name: salaries}, operations: [Read]}]}", "NameNotAllowed", "spec.acls"),
+        ("{resume: [{topic: a-orders, partition: 0, from: 5, to: 6}]}", "InvalidResume", "spec.resume[0].to"),
         ("{listener: people}", "UnknownListener", "spec.listener"),
         ("{listener: certs}", "NoSchemaRegistry", "spec.topics[0].value"),
         ("{template: {pod: {affinity: {typo: 1}}}}", "InvalidPodTemplate", "spec.template.pod.affinity.typo"),
@@ -136,7 +137,7 @@ fn the_arguments_have_only_the_fields_that_are_set() {
         pod.containers.remove(0).args.unwrap().join(" ")
     };
     assert_eq!(
-        arguments("{listener: plain}"),
+        arguments("{listener: plain, resume: [{topic: a-removed, partition: 0, from: 5, to: 3}]}"),
         "capture --keep-running --listen=[::]:8084 --metrics-listen=[::]:9404 --group=a-lake-capture \
          --storage=s3://lake/shop --status-token-file=/secrets/status-token-file/token \
          --command-config=/etc/odradek/client.properties -- a-orders"
