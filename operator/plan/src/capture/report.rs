@@ -30,6 +30,8 @@ const MAX_DETAIL_BYTES: usize = 256;
 /// A pod that keeps running out of memory works in between. So its last kill counts for this long, which is twice the kubelet's
 /// longest back-off.
 const KILL_MEMORY_SECONDS: i64 = 600;
+/// The program's own exit codes are lower.
+const FIRST_SIGNAL_CODE: i32 = 128;
 
 /// What follows this text in a message can quote a record. Reading a status does not need the permission to read its topics.
 const BEFORE_QUOTE: &str = ". The error was: ";
@@ -128,6 +130,13 @@ fn crash(pod: &str, container: &ContainerStatus, redactor: &Redactor, now: &Time
     }
     if is_running(container) {
         return None;
+    }
+    // After a signal or a restart of the node, the log has no cause, and its last line may be about a bad record.
+    if ended.exit_code >= FIRST_SIGNAL_CODE {
+        return Some(format!(
+            "the capture was killed, with exit code {}; see kubectl describe pod {pod}",
+            ended.exit_code
+        ));
     }
     // The message is the end of the log. The error of a wrong argument is followed by the usage.
     let lines = || ended.message.as_deref().unwrap_or_default().trim().lines().rev();

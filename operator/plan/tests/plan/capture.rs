@@ -220,6 +220,10 @@ fn a_pod_that_does_not_run_is_explained() {
         (format!("{ended}, state: {{running: {{}}}}"), "10.0.0.1"),
         (format!("{killed}, restartCount: 1"), "10.0.0.1"),
         (format!("{killed}, restartCount: 2"), "CaptureFailed: spec.resources.limits.memory"),
+        (
+            "state: {terminated: {exitCode: 137, message: 'WARN records could not be decoded'}}".to_owned(),
+            "CaptureFailed: the capture was killed, with exit code 137; see",
+        ),
         ("state: {waiting: {reason: ImagePullBackOff}}".to_owned(), "ImageNotAvailable"),
     ] {
         let found = explain(&live, Some(&container));
