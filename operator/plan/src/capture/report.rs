@@ -207,7 +207,10 @@ impl ReportedTable {
 /// The end of a reason that names no field by itself. The errors of a store and of a catalog contain its URL.
 fn next_step(reason: &str, capture: &Capture) -> Option<&'static str> {
     let names = |url: &str| reason.contains(url.trim_end_matches('/'));
-    if capture.spec.catalog.as_ref().is_some_and(|catalog| names(&catalog.url) || reason.contains("the catalog")) {
+    if reason.ends_with("(error 40301 of the schema registry)") {
+        Some("; add Read for the name of its subject to spec.acls, or also register it in a subject of this topic")
+    } else if capture.spec.catalog.as_ref().is_some_and(|catalog| names(&catalog.url) || reason.contains("the catalog"))
+    {
         Some("; check spec.catalog, and the credentials in its Secret")
     } else if names(&capture.spec.storage.url) {
         Some("; check spec.storage, and the credentials in its Secret")

@@ -172,6 +172,11 @@ fn advice_names_fields_and_quotes_no_record() {
         ),
         ("pass --restart=-a_1=beginning, please", r#"add {topicId: "-a_1", from: Beginning} to spec.restart, please"#),
         ("pass --resume=1.0:2:30=20", r#"add {topic: "1.0", partition: 2, from: 30, to: 20} to spec.resume"#),
+        (
+            "cannot look up schema 1: denied (error 40301 of the schema registry)",
+            "cannot look up schema 1: denied (error 40301 of the schema registry); add Read for the name of its subject to \
+             spec.acls, or also register it in a subject of this topic",
+        ),
         ("too many keys; raise --max-keys", "too many keys; raise spec.maxKeys"),
     ] {
         let table = json!({"topic": "t", "state": "Stopped", "reason": reported, "lastBadRecord": "partition 1, offset 2: Ada"});
