@@ -6,13 +6,14 @@
 
 use std::collections::BTreeMap;
 
-use k8s_openapi::api::apps::v1::{Deployment, DeploymentSpec, DeploymentStrategy};
+use k8s_openapi::api::apps::v1::{Deployment, DeploymentSpec, DeploymentStrategy, RollingUpdateDeployment};
 use k8s_openapi::api::core::v1::{
     ConfigMapProjection, Container, PodSpec, PodTemplateSpec, Secret, SecretProjection, ServiceAccount,
     ServiceAccountTokenProjection, VolumeProjection,
 };
 use k8s_openapi::api::networking::v1::NetworkPolicy;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
+use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 use k8s_openapi::{ByteString, DeepMerge};
 use kube_core::ResourceExt;
 use odradek_crds::connect::WorkerPod;
@@ -153,10 +154,12 @@ pub fn deployment(
         .annotations
         .get_or_insert_default()
         .insert(INPUTS_ANNOTATION.into(), hash);
+    // Two writers would discard each other's work. But the strategy `Recreate` would wait for ever for a pod on a lost node.
+    let old_pod_first =
+        RollingUpdateDeployment { max_surge: Some(IntOrString::Int(0)), max_unavailable: Some(IntOrString::Int(1)) };
     let spec = DeploymentSpec {
         replicas: Some(1),
-        // Two writers would discard each other's work.
-        strategy: Some(DeploymentStrategy { type_: Some("Recreate".into()), rolling_update: None }),
+        strategy: Some(DeploymentStrategy { type_: Some("RollingUpdate".into()), rolling_update: Some(old_pod_first) }),
         revision_history_limit: Some(1),
         selector: label_selector(selector(capture)),
         template,
