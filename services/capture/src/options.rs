@@ -74,7 +74,7 @@ pub enum BadRecordPolicy {
 /// The user's decision to continue a table with a topic that has replaced the earlier one.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Restart {
-    /// The id of the new topic. Once the table has stored it, the restart has no effect any more.
+    /// The id of the new topic. A restart at the beginning or at the end applies only once.
     pub topic_id: TopicId,
     /// Where to begin in each partition.
     pub from: RestartFrom,

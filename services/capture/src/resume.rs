@@ -8,9 +8,12 @@ use odradek_model::Offset;
 
 use crate::divergence::behind_last_record;
 use crate::errors::stopped;
-use crate::options::{RestartFrom, TableOptions};
+use crate::options::{Restart, RestartFrom, TableOptions};
 use crate::ports::{Ports, Topic};
 use crate::probe::{Comparison, Probe, bounds};
+
+/// The restarts that a position remembers. A Capture can name as many, and each takes 35 bytes in every snapshot.
+const MAX_RESTARTS: usize = 100;
 
 /// Where a writer begins.
 pub(crate) struct Start {
@@ -29,7 +32,19 @@ pub(crate) async fn find_start(
     if let Some(position) = stored.as_ref().filter(|stored| stored.topic_id == topic.id) {
         return Ok(Start { position: position.clone(), replacement: None });
     }
-    let restart = options.restarts.iter().find(|restart| restart.topic_id == topic.id).filter(|_| stored.is_some());
+    // The option may stay in place for years, and a failback can return to its topic after the table has followed a copy.
+    let mut restarts = stored.as_ref().map_or_default(|stored| stored.restarts.clone());
+    let describe = |restart: &Restart| {
+        format!("{}={}", restart.topic_id, if restart.from == RestartFrom::End { "end" } else { "beginning" })
+    };
+    let is_new = |restart: &&Restart| {
+        restart.topic_id == topic.id
+            && (restart.from == RestartFrom::Position || !restarts.contains(&describe(restart)))
+    };
+    let restart = options.restarts.iter().find(is_new).filter(|_| stored.is_some());
+    // A restart at the position neither repeats nor skips records.
+    restarts.extend(restart.filter(|restart| restart.from != RestartFrom::Position).map(describe));
+    restarts.drain(..restarts.len().saturating_sub(MAX_RESTARTS));
     let at = |(partition, log): (i32, Range<Offset>)| {
         let offset = match (restart.map(|restart| restart.from), &last_restart) {
             // After a rollback, the end is where the topic ended at the first restart. A partition may be newer than that.
@@ -46,7 +61,7 @@ pub(crate) async fn find_start(
     let mut scan = stored.as_ref().map_or_default(|stored| stored.scan.clone());
     // The topic may have got more partitions since its first records were written.
     scan.is_due |= options.mode.is_latest() && topic.partitions > 1;
-    let mut position = Position { topic_id: topic.id, partitions, scan };
+    let mut position = Position { topic_id: topic.id, partitions, restarts, scan };
     let Some(stored) = stored else { return Ok(Start { position, replacement: None }) };
     let replacement = Some(format!("{} is replaced by {}", stored.topic_id, topic.id));
     if restart.is_some_and(|restart| restart.from == RestartFrom::Position) {
@@ -75,7 +90,7 @@ pub(crate) async fn find_start(
             return Err(stopped(format!(
                 "topic {} has the id {new}, but the table was written from {}, and partition {partition} does not contain \
                  the table's last record before offset {}; if it is a restored copy, pass --restart={new}=position; to add \
-                 the records of another topic to this table, pass --restart={new}=beginning or --restart={new}=end",
+                 the records of another topic to this table, pass --restart={new}=beginning or --restart={new}=end, each of which applies only once",
                 options.topic,
                 stored.topic_id,
                 old.next_offset,

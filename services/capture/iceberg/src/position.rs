@@ -35,6 +35,9 @@ pub struct Position {
     pub topic_id: TopicId,
     /// A partition that is missing has not been read yet.
     pub partitions: BTreeMap<i32, PartitionPosition>,
+    /// The user's latest decisions to continue with another topic, such as `ID=beginning`. None of them applies twice.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub restarts: Vec<String>,
     /// Stays the default unless the table has one row for each key.
     #[serde(default, skip_serializing_if = "ScanState::is_default")]
     pub scan: ScanState,

@@ -227,6 +227,24 @@ async fn a_table_continues_with_a_copy_of_its_topic_and_with_another_topic_only_
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_restart_does_not_apply_again_when_a_failback_returns_to_its_topic() {
+    for kind in KINDS {
+        let mut world = World::new(kind);
+        world.options.restarts = vec![Restart { topic_id: topic_id(2), from: RestartFrom::Beginning }];
+        world.produce(0, 1, "a");
+        let _writer = world.start();
+        settle().await;
+        world.topic.change(0, |log| *log = Log::default());
+        for id in [2, 3, 2] {
+            world.topic.0.lock().id = topic_id(id);
+            world.produce(0, 1, "other");
+            settle().await;
+        }
+        assert_eq!(world.offsets(0).await, [0, 0, 1, 2], "{kind:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_restart_at_the_end_skips_nothing_more_after_a_rollback_to_the_earlier_topic() {
     let mut world = World::new(KINDS[0]);
     world.options.restarts = vec![Restart { topic_id: topic_id(2), from: RestartFrom::End }];

@@ -228,6 +228,7 @@ pub(crate) fn position(next_offset: i64) -> Position {
     partition.advance(Fingerprint { offset: 0, hash: 1 }, 3);
     partition.advance(Fingerprint { offset: next_offset - 1, hash: u32::MAX }, 3);
     Position {
+        restarts: Vec::new(),
         topic_id: TopicId(uuid::Uuid::from_u128(7)),
         partitions: BTreeMap::from([(0, partition)]),
         scan: ScanState::default(),
