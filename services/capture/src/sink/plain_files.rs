@@ -37,6 +37,8 @@ type Sequence = u64;
 #[serde(rename_all = "camelCase")]
 struct Claim {
     version: u32,
+    /// The extension of the files, which tells their format.
+    extension: String,
     position: Position,
     /// Stored so that a field keeps its column's name and type after a restart.
     columns: Columns,
@@ -107,11 +109,27 @@ impl PlainFiles {
         if claim.version != VERSION {
             return Err(damaged(format!("it has format version {}; use a newer release", claim.version)));
         }
+        // Otherwise two captures would share the position, and each format would get only some of the records.
+        if claim.extension != sink.extension() {
+            return Err(stopped(format!(
+                "{} contains .{} files, so it cannot get .{} files; choose another --storage for this format",
+                sink.location(),
+                claim.extension,
+                sink.extension()
+            )));
+        }
         if !planted.has(PlantedBug::ClaimNotCompleted) && !sink.complete(newest, &claim.files).await? {
             return Err(unavailable("another writer has committed meanwhile"));
         }
         (sink.sequence, sink.position, sink.columns) = (newest, Some(claim.position), claim.columns);
         Ok(sink)
+    }
+
+    fn extension(&self) -> &'static str {
+        match self.format {
+            FileFormat::Parquet => "parquet",
+            FileFormat::JsonLines => "jsonl.gz",
+        }
     }
 
     async fn has_files(&self) -> Result<bool, Error> {
@@ -253,9 +271,10 @@ impl Sink for PlainFiles {
 
     fn write(&mut self, hour: Period, rows: Rows) -> BoxFuture<'_, Result<(), Error>> {
         Box::pin(async move {
-            let (content, extension) = match self.format {
-                FileFormat::Parquet => (rows.to_parquet(&self.columns).map(|file| file.bytes), "parquet"),
-                FileFormat::JsonLines => (rows.to_json_lines(&self.columns), "jsonl.gz"),
+            let (extension, columns) = (self.extension(), &self.columns);
+            let content = match self.format {
+                FileFormat::Parquet => rows.to_parquet(columns).map(|file| file.bytes),
+                FileFormat::JsonLines => rows.to_json_lines(columns),
             };
             let content = content.map_err(|error| stopped(error.to_string()))?;
             drop(rows);
@@ -275,6 +294,7 @@ impl Sink for PlainFiles {
         Box::pin(async move {
             let claim = Claim {
                 version: VERSION,
+                extension: self.extension().to_owned(),
                 position: to.clone(),
                 columns: self.columns.clone(),
                 files: self.files.clone(),

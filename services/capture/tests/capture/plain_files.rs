@@ -2,7 +2,7 @@
 //! The claims of plain files.
 use std::time::Duration;
 
-use odradek_capture::State;
+use odradek_capture::{FileFormat, State};
 use odradek_objects::{Operation, StoreErrorKind};
 use tokio::time::sleep;
 
@@ -97,4 +97,19 @@ async fn a_claim_that_cannot_be_read_is_never_taken_for_a_missing_one() {
     settle().await;
     assert!(writer.status().reason.unwrap().contains("s3://lake/_positions/orders/claims/000000000004 cannot be read"));
     assert_eq!((writer.status().state, world.store.objects().len()), (State::Stopped, 1));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_capture_with_another_format_takes_no_records_from_a_directory() {
+    let mut world = World::new(Kind::Files);
+    world.produce(0, 1, "a");
+    let first = world.start();
+    settle().await;
+    drop(first);
+    world.format = FileFormat::JsonLines;
+    world.produce(0, 1, "a");
+    let second = world.start();
+    settle().await;
+    assert!(second.status().reason.unwrap().contains("contains .parquet files"));
+    assert_eq!(world.offsets(0).await, [0]);
 }

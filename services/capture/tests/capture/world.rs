@@ -61,6 +61,7 @@ pub(crate) struct World {
     pub(crate) registry: TestRegistry,
     pub(crate) store: MemoryStore,
     pub(crate) options: TableOptions,
+    pub(crate) format: FileFormat,
     pub(crate) memory: Memory,
     clock: Arc<Clock>,
 }
@@ -110,6 +111,7 @@ impl World {
             registry,
             store: MemoryStore::new(1),
             options: TableOptions { interval: INTERVAL, ..TableOptions::new(TopicName::new("orders").unwrap()) },
+            format: FileFormat::Parquet,
             memory: Memory::default(),
             clock: Arc::new(Clock { start: Instant::now(), draws: 0.into(), step_ms: 0.into(), computed_ms: 0.into() }),
         }
@@ -132,7 +134,7 @@ impl World {
     pub(crate) fn start_with(&self, store: MemoryStore) -> Running {
         let storage = storage(store);
         let destination = match self.kind {
-            Kind::Files => Destination::Files { storage, format: FileFormat::Parquet },
+            Kind::Files => Destination::Files { storage, format: self.format },
             Kind::Iceberg => Destination::Iceberg {
                 catalog: Arc::new(StoreCatalog::new(storage.clone(), self.clock.clone())),
                 maintenance: Maintenance::Own { retention: None },
