@@ -148,7 +148,13 @@ impl ObjectStore for CloudStore {
                 match client.put(key, payload, PutMode::Create).await {
                     // An earlier attempt, whose response was lost, may have created the object.
                     Err(failure) if may_exist(&failure) => {
-                        has_content(client.get(key, Expected::Object { max_bytes: content.len() }).await, &content)
+                        let get = || client.get(key, Expected::Object { max_bytes: content.len() });
+                        let existing = match get().await {
+                            // MinIO closes the connection after its refusal without a notice, and so would in each retry.
+                            Err(failure) if failure.kind == Unavailable => get().await,
+                            existing => existing,
+                        };
+                        has_content(existing, &content)
                     }
                     result => result.map(|()| true),
                 }

@@ -1,5 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 //! The cloud adapter with a scripted server: wrong responses, secrets, private CAs and proxies.
+use std::sync::atomic::{AtomicBool, Ordering};
+
 use futures::future::join_all;
 use odradek_harness::certificates::Ca;
 use odradek_harness::{TIMEOUT, eventually_async};
@@ -35,6 +37,18 @@ async fn the_probe_rejects_a_store_that_ignores_conditions() {
     let server = ScriptedServer::start(|_| response(200, "etag: \"1\"\r\n", "")).await;
     assert_fails(probe_conditional_writes(&server.store("gs"), "probe").await, InvalidConfig, "conditional writes");
     assert!(server.requests().await[1].contains("x-goog-if-generation-match: 0\r\n"));
+}
+
+#[tokio::test]
+async fn a_refused_creation_is_compared_even_if_the_server_closes_its_connection_each_time() {
+    let is_closed = AtomicBool::new(false);
+    let server = ScriptedServer::start(move |head| match is_closed.swap(head.starts_with("PUT"), Ordering::Relaxed) {
+        _ if head.starts_with("PUT") => error(412, "PreconditionFailed", ""),
+        true => String::new(),
+        false => response(200, "", "b"),
+    })
+    .await;
+    assert!(!server.store("s3").create("a", "a".into()).await.unwrap());
 }
 
 #[tokio::test]
