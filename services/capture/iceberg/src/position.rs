@@ -204,6 +204,8 @@ pub(crate) struct Checkpoint {
     sequence_number: i64,
     /// The rows in the snapshot's data files.
     rows: i64,
+    /// The most rows that the table has had at any other position.
+    earlier_rows: i64,
     position: Option<Position>,
 }
 
@@ -218,11 +220,6 @@ pub(crate) fn parse<T: DeserializeOwned>(text: &str, key: &str, table: &TableMet
 
 pub(crate) fn encode(value: &impl Serialize) -> String {
     serde_json::to_string(value).expect("all keys are strings or numbers")
-}
-
-/// Whether the number of rows shows a rollback. With one row for each key, most commits leave that number as it is.
-fn are_rows_evidence(table: &TableMetadata) -> bool {
-    stored_mode(table) != LATEST
 }
 
 impl Checkpoint {
@@ -241,8 +238,14 @@ impl Checkpoint {
             snapshot_id: snapshot.snapshot_id,
             sequence_number: snapshot.sequence_number,
             rows,
+            earlier_rows: self.earlier_rows.max(if self.position.as_ref() == position { 0 } else { self.rows }),
             position: position.cloned(),
         }
+    }
+
+    /// Whether a rollback to another position would lower the number of rows. With one row for each key, a merge can lower it too.
+    fn are_rows_evidence(&self, table: &TableMetadata) -> bool {
+        self.rows > self.earlier_rows && stored_mode(table) != LATEST
     }
 
     /// Whether [`Self::find_position`] would still succeed if all ancestors of the current snapshot expired.
@@ -256,7 +259,7 @@ impl Checkpoint {
         self.first_sequence_number.is_none()
             || (self.position.as_ref() == position
                 && self.rows == rows
-                && (are_rows_evidence(table) || self.snapshot_id == current.snapshot_id)
+                && (self.are_rows_evidence(table) || self.snapshot_id == current.snapshot_id)
                 && self.sequence_number <= current.sequence_number)
     }
 
@@ -290,7 +293,7 @@ impl Checkpoint {
         // A missing parent proves nothing, because pyiceberg removes the ids of expired parents.
         let may_descend = self.sequence_number < oldest.sequence_number;
         if oldest.parent_snapshot_id == Some(self.snapshot_id)
-            || (may_descend && rows == self.rows && are_rows_evidence(table))
+            || (may_descend && rows == self.rows && self.are_rows_evidence(table))
         {
             return Ok(self.position.clone());
         }

@@ -83,10 +83,28 @@ async fn a_running_writer_notes_a_rollback_or_a_deletion_before_its_history_expi
         table.maintain(Maintenance::External).await.unwrap();
         assert_eq!(world.metadata().await, renewed);
         other.compact().await;
+        // The table has had more rows before, so their number proves nothing, and the writer notes each snapshot.
+        table.maintain(Maintenance::External).await.unwrap();
         other.compact().await;
         other.expire().await;
         assert_eq!(next_offset(&world.open().await), expected);
     }
+}
+
+#[tokio::test]
+async fn a_rollback_to_an_earlier_position_with_as_many_rows_is_not_taken_for_a_compaction() {
+    let (world, _) = World::new();
+    let (mut table, other) = (world.open().await, OtherProgram(&world));
+    append(&mut table, 5).await;
+    let first = other.current().await;
+    other.delete_oldest_file().await;
+    append(&mut table, 5).await;
+    other.roll_back(first).await;
+    other.compact().await;
+    other.compact().await;
+    other.expire().await;
+    let error = table.refresh().await.unwrap_err();
+    assert!(error.message.contains("rolled back or rewritten"), "{error}");
 }
 
 #[tokio::test]

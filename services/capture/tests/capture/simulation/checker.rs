@@ -61,7 +61,12 @@ fn numbers(report: Option<&String>) -> impl Iterator<Item = Vec<i64>> {
 
 impl Content {
     pub(super) fn accept(&mut self, position: &Json) {
-        self.accepted.extend(offsets_before(position));
+        let read = offsets_before(position);
+        // The accepted position also counts the divergences that were reported on the way to it.
+        let has_diverged = |partition: &i32| position["partitions"][partition.to_string()][5] != 0;
+        let diverged = read.iter().filter(|(_, partition, _)| has_diverged(partition));
+        self.divergences.extend(diverged.map(|(generation, partition, _)| (*generation, *partition)));
+        self.accepted.extend(read);
         self.is_scan_due = position["scan"]["is-due"] == true;
     }
 }

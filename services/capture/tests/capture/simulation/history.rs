@@ -259,7 +259,8 @@ impl History {
         // In a table with one row for each key, the number of rows is no evidence against a rollback.
         let is_latest = world.profile.mode.is_latest();
         let cause = if is_latest { "expiry by another program" } else { "rows deleted by another program" };
-        let has_lost_rows = world.journal.has("rollback") || world.journal.has(cause);
+        let is_ambiguous = world.journal.has("expiry by another program") && world.lake.has_ambiguous_rows;
+        let has_lost_rows = world.journal.has("rollback") || world.journal.has(cause) || is_ambiguous;
         let is_restored = world.journal.has("topic replaced by a copy") && world.journal.has("truncation");
         if reason.contains("--restart=") && (is_restored || world.journal.has("topic recreated")) {
             let topic_id = world.topic.id();

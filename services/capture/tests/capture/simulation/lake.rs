@@ -33,6 +33,8 @@ pub(super) struct Version {
     /// The URL of the data file and the position of each deleted row.
     pub(super) deletes: BTreeSet<(String, u32)>,
     pub(super) content: Content,
+    /// The position in its summary.
+    position: Option<String>,
 }
 
 #[derive(Default)]
@@ -48,6 +50,8 @@ pub(super) struct Lake {
     rows: BTreeMap<String, Arc<[Row]>>,
     /// The content of each delete file, by its URL.
     pub(super) deletes: BTreeMap<String, Vec<(String, u32)>>,
+    /// Whether the table has had at least as many rows at an earlier position as at a later one.
+    pub(super) has_ambiguous_rows: bool,
     /// The first claim of plain files, as an old backup has it.
     pub(super) first_claim: Option<(String, Bytes)>,
     /// What readers of plain files see.
@@ -214,11 +218,16 @@ impl Lake {
                 checker.check_keys(&parent.content, &content);
             }
             checker.check_kept(&parent.content, &content);
+            let earlier = self.snapshots.values().filter(|version| version.position.as_ref() != Some(position));
+            let earlier_rows =
+                earlier.filter(|version| version.position.is_some()).map(|version| version.content.ids.len());
+            self.has_ambiguous_rows |= content.ids.len() <= earlier_rows.max().unwrap_or(0);
             checker.check_position(&content);
         } else {
             content.deleted.extend(parent.content.ids.difference(&content.ids));
         }
-        Some(Version { keys, files, delete_files, deletes, content })
+        let position = snapshot.summary.get("odradek.capture.position").cloned();
+        Some(Version { position, keys, files, delete_files, deletes, content })
     }
 }
 
