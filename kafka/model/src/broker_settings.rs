@@ -142,7 +142,7 @@ mod tests {
     fn a_setting_that_is_only_dynamic_has_its_default_in_the_configuration() {
         let setting = BROKER_SETTINGS.iter().find(|setting| setting.name == CORDONED_LOG_DIRS).expect("in the table");
         assert_eq!(setting.normalize(""), Ok(String::new()));
-        assert!(setting.normalize("*").is_err_and(|error| error.contains("kafka-configs")));
+        assert!(setting.normalize("*").is_err_and(|error| error.contains("odradek broker alter")));
     }
 
     #[test]

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Writes messages in format 0 and 1, as clients from before Kafka 0.11 do. Tests, the fuzzer and the simulation use it to
+//! Writes messages in format 0 and 1, as clients from before Kafka 0.11 do. Tests, the fuzzer and the attacks use it to
 //! stand in for such a client. Brokers never write these formats.
 
 use flate2::Crc;

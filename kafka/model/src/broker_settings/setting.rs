@@ -146,7 +146,7 @@ impl BrokerSetting {
                 Err(format!("must be {}: {reason}", self.default))
             }
             SettingSupport::DynamicOnly if value != self.default => {
-                Err("must be set with kafka-configs, as a dynamic setting".to_owned())
+                Err("must be set as a dynamic setting, with `odradek broker alter`".to_owned())
             }
             _ => Ok(value),
         }
