@@ -315,8 +315,7 @@ async fn work<K: Cached>(
                 let (metadata, error) = (invalid.metadata.clone(), invalid.error.clone());
                 Box::pin(async move {
                     let _held = worker;
-                    unreadable::report::<K>(&metadata, &error, &context).await;
-                    Ok(Action::await_change())
+                    Ok(unreadable::report::<K>(&metadata, &error, &context).await)
                 })
             }
         }

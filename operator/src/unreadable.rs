@@ -5,6 +5,7 @@
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
 use kube::api::{Api, ApiResource, DynamicObject, ObjectMeta, Patch, PatchParams};
+use kube::runtime::controller::Action;
 use kube::{Resource, ResourceExt};
 use odradek_plan::{OPERATOR, cluster, conditions};
 use serde_json::{Value, json};
@@ -14,15 +15,21 @@ use crate::api_client::TOO_LARGE;
 use crate::calls::{CallError, with_timeout};
 use crate::context::Context;
 
-/// Reports in the resource's status that it cannot be deserialized.
-pub async fn report<K>(metadata: &ObjectMeta, error: &str, context: &Context)
+/// Reports in the resource's status that it cannot be deserialized. A report that fails is repeated with a back-off, since the
+/// resource may never change again, and would keep the status of its last readable version.
+pub async fn report<K>(metadata: &ObjectMeta, error: &str, context: &Context) -> Action
 where
     K: Resource<DynamicType = (), Scope = k8s_openapi::NamespaceResourceScope>,
 {
-    let (Some(name), Some(namespace)) = (&metadata.name, &metadata.namespace) else { return };
-    warn!(kind = %K::kind(&()), name, namespace, error, "cannot deserialize the resource; skipping it");
-    if let Err(error) = write::<K>(namespace, name, error, context).await {
-        warn!(name, namespace, %error, "cannot write the status");
+    let (Some(name), Some(namespace)) = (&metadata.name, &metadata.namespace) else { return Action::await_change() };
+    let kind = K::kind(&());
+    warn!(%kind, name, namespace, error, "cannot deserialize the resource; skipping it");
+    match write::<K>(namespace, name, error, context).await {
+        Ok(()) => Action::await_change(),
+        Err(error) => {
+            warn!(name, namespace, %error, "cannot write the status");
+            Action::requeue(context.backoff.next(&kind, namespace, name))
+        }
     }
 }
 

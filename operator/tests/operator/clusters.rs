@@ -12,11 +12,15 @@ use k8s_openapi::api::events::v1::Event;
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
 use k8s_openapi::api::storage::v1::StorageClass;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
-use kube::ResourceExt;
 use kube::api::{Api, DeleteParams, ListParams, Patch, PatchParams, PostParams, PropagationPolicy};
+use kube::runtime::controller::Action;
+use kube::{Client, Config, ResourceExt};
 use odradek_crds::{Cluster, names};
 use odradek_e2e::control_plane::ControlPlaneOptions;
+use odradek_operator::context::Context;
 use odradek_operator::controllers::{self, Scope};
+use odradek_operator::metrics::Metrics;
+use odradek_operator::unreadable;
 use serde_json::json;
 
 use crate::scenario::scenario;
@@ -467,7 +471,12 @@ async fn a_wrong_volume_can_be_corrected(test: TestEnvironment) {
 async fn an_unreadable_cluster_keeps_its_status(test: TestEnvironment) {
     test.create::<Cluster>(&small_cluster("c")).await;
     let before = test.reconciled("c").await;
-    odradek_operator::unreadable::report::<Cluster>(&before.metadata, "missing field `x`", &test.context).await;
+    let report = async |context| unreadable::report::<Cluster>(&before.metadata, "missing field `x`", context).await;
+    let unreachable = Client::try_from(Config::new("http://127.0.0.1:1".parse().unwrap())).unwrap();
+    let (kafka, settings) = (Arc::clone(&test.context.kafka), test.context.settings.clone());
+    let disconnected = Context::new(unreachable, kafka, settings, Metrics::default(), "test");
+    assert_ne!(report(&disconnected).await, Action::await_change(), "a report that fails is repeated");
+    assert_eq!(report(&test.context).await, Action::await_change());
     let after = test.cluster("c").await;
     assert_eq!(cluster_condition(&after, "Stalled"), "True/Unreadable");
     assert_eq!(cluster_condition(&after, "Reconciling"), "False/Stalled");
