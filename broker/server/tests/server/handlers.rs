@@ -3,14 +3,16 @@
 #![allow(clippy::unwrap_used, reason = "a panic fails the test")]
 
 use std::net::Ipv4Addr;
+use std::path::Path;
 use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
+use odradek_disk::{Disk, OpenMode};
 use odradek_harness::TIMEOUT;
 use odradek_net::{Flow, RequestOutcome, Service as _, StartedRequest};
 use odradek_partition::{Acks, MAX_WAITS};
-use odradek_records::{BatchBuilder, BatchOptions};
+use odradek_records::{Batch, BatchBuilder, BatchOptions};
 use odradek_server::dispatch::Dispatcher;
 use odradek_wire::messages::{
     DescribeClusterRequest, FetchPartition, FetchRequest, FetchResponse, FetchTopic, InitProducerIdRequest,
@@ -250,6 +252,32 @@ async fn a_partition_that_a_fetch_repeats_is_read_once() {
     let entries = response.responses.iter().flat_map(|topic| &topic.partitions);
     let has_records = entries.map(|data| data.records.as_ref().map_or(0, odradek_wire::Records::len) > 0);
     assert_eq!(has_records.collect::<Vec<_>>(), [true]);
+}
+
+#[tokio::test]
+async fn a_fetch_continues_behind_batches_without_records() {
+    let folder = Folder::new();
+    drop(folder.replica("t", &[]));
+    // Compaction has left a record at the offsets 0, 3 and 103. The log ends with the offset 105.
+    let batch = |base_offset| {
+        let options = BatchOptions { base_offset, partition_leader_epoch: 3, ..BatchOptions::default() };
+        let whole = batch_of(options, b"x");
+        let is_kept = [0, 3, 103].contains(&base_offset);
+        if is_kept { whole.to_vec() } else { Batch::parse(&whole).unwrap().without_records().to_vec() }
+    };
+    let segment = folder.disk.open(Path::new("/data/t-0/00000000000000000000.log"), OpenMode::Create).unwrap();
+    segment.write_at(&(0..106).flat_map(batch).collect::<Vec<_>>(), 0).unwrap();
+    let folder = Folder::open(folder.disk);
+    let broker = folder.broker(ManualClock::new());
+    add_topic(&broker, "t", vec![Some(folder.replica("t", &[]))]);
+    // Each read returns one batch, so the broker skips at most 64 of them.
+    for (offset, expected) in [(0, 0), (1, 3), (4, 68), (39, 103), (104, 105)] {
+        let mut request = FetchRequest { session_epoch: -1, max_wait_ms: 0, max_bytes: 1, ..fetch(-1) };
+        request.topics[0].partitions[0].fetch_offset = offset;
+        let response = later(&broker, &request, 12).await;
+        let records = response.responses[0].partitions[0].records.clone().unwrap();
+        assert_eq!(records.into_bytes().unwrap(), batch(expected), "from {offset}");
+    }
 }
 
 #[tokio::test]

@@ -17,6 +17,7 @@ use odradek_log::{AbortedTransaction, DiskAccess};
 use odradek_model::{BrokerId, LeaderEpoch, Offset};
 use odradek_net::budget::Charge;
 use odradek_partition::{Fetched, FollowerFetchOutcome, Isolation, Located, PartitionView, ReadError, ReadOutcome};
+use odradek_records::Batches;
 use odradek_replication::Revisit;
 use odradek_replication_tasks::{ConsumerView, Replica};
 use odradek_tiering_tasks::reads::ReadPattern;
@@ -27,6 +28,10 @@ use super::resolved::{FetchClient, ResolvedFetch, ResolvedPartition};
 use crate::broker::Broker;
 use crate::error_table::{follower_fetch_code, leadership_code, read_code, remote_code};
 use crate::tiered_reader::{ReadRequest, TieredRead};
+
+/// How many reads without a record one pass skips, for all its partitions together, since no quota counts them. A read ends with its
+/// segment, and compaction merges empty segments unless their offsets are 2^31 apart, so this is enough for 2^37 offsets.
+const MAX_SKIPPED_READS: usize = 64;
 
 /// The result of a read pass.
 #[derive(Default)]
@@ -219,7 +224,7 @@ pub(super) fn try_read(
     let mut charge =
         is_charged.then(|| broker.limits.reads.charge_available(wanted.min(allowance), wanted.min(SEND_FROM)));
     let mut left = charge.as_ref().map_or(wanted, Charge::bytes);
-    let (mut total, mut copied, mut has_remote) = (0, 0, false);
+    let (mut total, mut copied, mut has_remote, mut skips) = (0, 0, false, MAX_SKIPPED_READS);
     let (mut must_respond, mut has_more, mut throttled_bytes) = (false, false, 0);
     let (mut files, mut revisits, mut pending) = (Vec::new(), Vec::new(), Vec::new());
     let mut partitions = Vec::with_capacity(fetch.partitions.len());
@@ -228,9 +233,9 @@ pub(super) fn try_read(
         // A response that is more than half full starts no load for a partition that no longer fits.
         let is_left_out = is_remote && left < partition.max_bytes.min(total);
         let max_bytes = if is_left_out { 0 } else { partition.max_bytes.min(left) };
-        let limits = ReadLimits { max_bytes, is_first: total == 0, disk };
+        let limits = ReadLimits { from: partition.offset, max_bytes, is_first: total == 0, disk };
         let ReadPartition { data, file, next_offset, is_pending } =
-            read_partition(broker, fetch, partition, source, limits)?;
+            read_beyond_empty_batches(broker, fetch, partition, source, limits, &mut skips)?;
         pending.extend(is_pending.then_some(partitions.len()));
         let bytes = data.records.as_ref().map_or(0, Records::len);
         copied += if file.is_none() { bytes } else { 0 };
@@ -297,11 +302,20 @@ impl ReadPartition {
     fn in_memory(data: PartitionData, next_offset: Offset) -> Self {
         Self { data, file: None, next_offset, is_pending: false }
     }
+
+    /// Whether one or more batches are in memory, and none of them has a record.
+    fn has_only_empty_batches(&self) -> bool {
+        let Some(Records::Bytes(batches)) = &self.data.records else { return false };
+        !batches.is_empty()
+            && Batches::new(batches).all(|batch| batch.is_ok_and(|batch| batch.header.record_count == 0))
+    }
 }
 
 /// The limits for reading one partition.
 #[derive(Clone, Copy)]
 struct ReadLimits {
+    /// The requested offset, or the offset behind the empty batches there.
+    from: Offset,
     max_bytes: usize,
     /// Whether the response is empty, so that the first batch may exceed `max_bytes`.
     is_first: bool,
@@ -315,7 +329,7 @@ fn locate_records(
     fetch: &ResolvedFetch,
     partition: &ResolvedPartition,
     source: &PartitionSource,
-    max_bytes: usize,
+    ReadLimits { from, max_bytes, .. }: ReadLimits,
 ) -> Option<ReadPartition> {
     let (view, max_bytes) = match source {
         Ok(ReadSource::Local(view)) => (view, max_bytes),
@@ -323,9 +337,9 @@ fn locate_records(
         Ok(ReadSource::Diverging(..) | ReadSource::PreferredReplica(..)) | Err(_) => return None,
     };
     let Located { file, next_offset, aborted_transactions } = match &fetch.client {
-        FetchClient::Consumer { isolation, .. } => view.locate(partition.offset, max_bytes, *isolation, SEND_FROM)?,
+        FetchClient::Consumer { isolation, .. } => view.locate(from, max_bytes, *isolation, SEND_FROM)?,
         FetchClient::Follower { .. } => {
-            let located = view.locate_for_follower(partition.offset, max_bytes, SEND_TO_FOLLOWER_FROM)?;
+            let located = view.locate_for_follower(from, max_bytes, SEND_TO_FOLLOWER_FROM)?;
             Located { file: located.0, next_offset: located.1, aborted_transactions: None }
         }
     };
@@ -380,6 +394,33 @@ fn with_aborted(data: PartitionData, aborted: Option<Vec<AbortedTransaction>>) -
     PartitionData { aborted_transactions: Some(aborted.collect()), ..data }
 }
 
+/// As [`read_partition`], but continues behind batches without records while `skips` are left. KafkaJS advances only with a record, so
+/// it would ask for the same empty batches for ever.
+fn read_beyond_empty_batches(
+    broker: &Broker,
+    fetch: &ResolvedFetch,
+    partition: &ResolvedPartition,
+    source: &PartitionSource,
+    limits: ReadLimits,
+    skips: &mut usize,
+) -> Option<ReadPartition> {
+    let mut read = read_partition(broker, fetch, partition, source, limits)?;
+    while let (Ok(ReadSource::Local(view)), FetchClient::Consumer { isolation, .. }) = (source, &fetch.client)
+        && read.next_offset < view.visible_end(*isolation)
+        && *skips > 0
+        && read.has_only_empty_batches()
+    {
+        *skips -= 1;
+        let next = read_partition(broker, fetch, partition, source, ReadLimits { from: read.next_offset, ..limits })?;
+        // Other clients advance with the empty batches, so they do not need both reads in the cache of remote records at once.
+        if next.data.error_code == 0 && next.data.records.as_ref().is_none_or(Records::is_empty) {
+            break;
+        }
+        read = next;
+    }
+    Some(read)
+}
+
 /// Reads the records of a partition. Long ones are in the page cache afterwards and are sent from the file, so that a
 /// response needs little memory however slowly the client receives it.
 /// `None` if this has to wait for the disk but must not.
@@ -390,7 +431,7 @@ fn read_partition(
     source: &PartitionSource,
     limits: ReadLimits,
 ) -> Option<ReadPartition> {
-    if let Some(located) = locate_records(broker, fetch, partition, source, limits.max_bytes) {
+    if let Some(located) = locate_records(broker, fetch, partition, source, limits) {
         return Some(located);
     }
     if limits.disk == DiskAccess::CachedOnly && may_block(fetch, partition, source) {
@@ -398,7 +439,7 @@ fn read_partition(
     }
     let read = read_records(fetch, partition, source, limits)?;
     let bytes = read.data.records.as_ref().map_or(0, Records::len);
-    Some(locate_records(broker, fetch, partition, source, bytes).unwrap_or(read))
+    Some(locate_records(broker, fetch, partition, source, ReadLimits { max_bytes: bytes, ..limits }).unwrap_or(read))
 }
 
 fn read_records(
@@ -407,9 +448,9 @@ fn read_records(
     source: &PartitionSource,
     limits: ReadLimits,
 ) -> Option<ReadPartition> {
-    let ReadLimits { max_bytes, is_first, disk } = limits;
+    let ReadLimits { from, max_bytes, is_first, disk } = limits;
     let for_follower = |view: &PartitionView, max_bytes, is_first| {
-        let read = view.read_for_follower_with(partition.offset, max_bytes, is_first, disk);
+        let read = view.read_for_follower_with(from, max_bytes, is_first, disk);
         match read {
             Ok(fetched) => Some(from_log(fetch, partition, fetched)),
             Err(ReadError::Log(NotCached)) => None,
@@ -445,7 +486,7 @@ fn read_for_consumer(
 ) -> Option<ReadPartition> {
     let mut request = ReadRequest {
         key: partition.replica.as_ref().expect("the view is from this replica").key(),
-        offset: partition.offset,
+        offset: limits.from,
         max_bytes: limits.max_bytes,
         isolation,
         first_batch_always: limits.is_first,
