@@ -560,7 +560,7 @@ fn append_time(header: &BatchHeader, now_ms: Timestamp, planted: Planted) -> Tim
     now_ms
 }
 
-fn append_error(error: LogError) -> AppendError {
+pub(super) fn append_error(error: LogError) -> AppendError {
     match error {
         LogError::Disk(error) => AppendError::Disk(error),
         LogError::Failed { dir } => AppendError::Failed { dir },

@@ -6,12 +6,14 @@
 //! from this log (docs/protocol/replication.md, "Tombstones and markers"). The offset is made durable before the
 //! tombstone or marker disappears from the log. This module must not depend on other replicas.
 
-use crate::error::LogError;
+use super::append::append_error;
+use crate::error::{AppendError, LogError};
 use crate::log::Log;
 use crate::reader::LogReader;
 use crate::removal_checkpoint::RemovalCheckpoint;
 use odradek_disk::{Disk, DiskError};
-use odradek_model::Offset;
+use odradek_model::{Offset, Timestamp};
+use odradek_records::Batches;
 use std::path::Path;
 use std::sync::atomic::Ordering;
 
@@ -92,7 +94,22 @@ impl Log {
         self.removals.is_held = is_held;
     }
 
-    /// To be called before each [`Self::append_replicated`]. The batches lack records below `gap_end`, which is 0 if
+    /// Appends batches that were copied from another log, whose high watermark is `committed`, and returns the new log end. It
+    /// raises the removal offset for their gaps, and then calls [`Self::append_replicated`].
+    ///
+    /// # Errors
+    /// Fails if the removal offset could not be stored, or as [`Self::append_replicated`] does.
+    pub fn append_copied(
+        &mut self,
+        batches: &[u8],
+        committed: Offset,
+        now_ms: Timestamp,
+    ) -> Result<Offset, AppendError> {
+        self.record_gaps(gap_end(batches, self.end), committed).map_err(append_error)?;
+        self.append_replicated(batches, now_ms)
+    }
+
+    /// The first step of [`Self::append_copied`]. The batches lack records below `gap_end`, which is 0 if
     /// they lack none. These may have been tombstones or markers, so the removal offset rises.
     ///
     /// The checkpoint gets `committed`, the leader's high watermark, so that a copy of a whole log needs one fsync. It is
@@ -149,4 +166,18 @@ impl Log {
         (self.removals.stored, self.removals.is_stale) = (Some(offset), false);
         Ok(())
     }
+}
+
+/// The offset after the last record from `log_end` on that is missing in these batches or between them; 0 if there is none.
+fn gap_end(batches: &[u8], log_end: Offset) -> Offset {
+    let (mut next, mut gap_end) = (log_end, 0);
+    for header in Batches::new(batches).map_while(Result::ok).map(|batch| batch.header) {
+        if header.record_count <= header.last_offset_delta {
+            gap_end = header.next_offset();
+        } else if header.base_offset > next {
+            gap_end = header.base_offset;
+        }
+        next = header.next_offset();
+    }
+    gap_end
 }

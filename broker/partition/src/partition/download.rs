@@ -121,22 +121,10 @@ impl DownloadJob {
 
     /// Appends the batches that end above both the log start and the log end.
     fn append(&mut self, batches: &[u8], now_ms: Timestamp) -> Result<(), RestoreError> {
-        let (mut next, mut skipped_bytes, mut gap_end) = (self.log.log_end_offset(), 0, 0);
-        let from = next.max(self.log_start);
-        for header in headers(batches) {
-            if header.next_offset() <= from {
-                skipped_bytes += header.size_bytes();
-                continue;
-            }
-            if header.record_count <= header.last_offset_delta {
-                gap_end = header.next_offset();
-            } else if header.base_offset > next {
-                gap_end = header.base_offset;
-            }
-            next = header.next_offset();
-        }
-        self.log.record_gaps(gap_end, self.chain.head.name.end)?;
-        let end = self.log.append_replicated(&batches[skipped_bytes..], now_ms).map_err(RestoreError::Append)?;
+        let from = self.log.log_end_offset().max(self.log_start);
+        let skipped = headers(batches).take_while(|header| header.next_offset() <= from);
+        let batches = &batches[skipped.map(|header| header.size_bytes()).sum()..];
+        let end = self.log.append_copied(batches, self.chain.head.name.end, now_ms).map_err(RestoreError::Append)?;
         // The high watermark rises only at the end, and the log would keep each transaction in memory until then.
         self.log.forget_committed_transactions(end);
         Ok(())

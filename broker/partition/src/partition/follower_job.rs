@@ -218,8 +218,7 @@ fn append_records(
     if records.is_empty() {
         return Ok(());
     }
-    log.record_gaps(prefix.gap_end(log.log_end_offset()), committed)?;
-    let appended = log.append_replicated(&records[..prefix.size], now_ms);
+    let appended = log.append_copied(&records[..prefix.size], committed, now_ms);
     let log_end = log.log_end_offset();
     changes.appended.extend(prefix.batches.into_iter().filter(|(next, _)| *next <= log_end));
     match appended {
@@ -325,8 +324,6 @@ struct AppendablePrefix {
     first: Option<(Offset, Offset)>,
     /// The offset after each batch, and its bytes. Bounded by the size of the response.
     batches: SmallVec<(Offset, usize), 1>,
-    /// Records below this offset are missing in a batch or between two batches; 0 if none are.
-    inner_gap_end: Offset,
     /// Why the remaining batches are refused.
     error: Option<String>,
 }
@@ -359,19 +356,8 @@ impl AppendablePrefix {
                 return prefix;
             }
             last_epoch = epoch;
-            if header.record_count <= header.last_offset_delta {
-                prefix.inner_gap_end = header.next_offset();
-            } else if prefix.batches.last().is_some_and(|(next, _)| *next < header.base_offset) {
-                prefix.inner_gap_end = header.base_offset;
-            }
             prefix.first.get_or_insert((header.base_offset, header.next_offset()));
             prefix.batches.push((header.next_offset(), header.size_bytes()));
         }
-    }
-
-    /// The offset after the last record that compaction has removed from `log_end` on; 0 if there is none.
-    fn gap_end(&self, log_end: Offset) -> Offset {
-        let first = self.first.map(|(base, _)| base).filter(|base| *base > log_end);
-        self.inner_gap_end.max(first.unwrap_or(0))
     }
 }

@@ -69,7 +69,7 @@ macro_rules! apply {
             Step::Replicate { ahead } => {
                 let mut batch = produced_batch();
                 batch.assign(end, latest + ahead, None);
-                log.append_replicated(&batch.to_vec(), 0).expect("appended");
+                log.append_copied(&batch.to_vec(), 0, 0).expect("appended");
             }
             Step::Truncate { back } => {
                 let to = (end - back).max(0);

@@ -141,7 +141,12 @@ impl MemoryLog {
         LogState { end: contents.end(), epochs: LeaderEpochs::new(epochs.collect()), ..LogState::default() }
     }
 
-    pub fn append_replicated(&mut self, batches: &[u8], _now_ms: Timestamp) -> Result<Offset, AppendError> {
+    pub fn append_copied(
+        &mut self,
+        batches: &[u8],
+        _committed: Offset,
+        _now_ms: Timestamp,
+    ) -> Result<Offset, AppendError> {
         let mut contents = self.contents();
         for batch in Batches::new(batches) {
             let header = batch.expect("the network damages no batches").header;
@@ -295,10 +300,6 @@ impl MemoryLog {
     }
 
     pub fn hold_removals(&mut self, _is_held: bool) {}
-
-    pub fn record_gaps(&mut self, _gap_end: Offset, _committed: Offset) -> Result<(), LogError> {
-        Ok(())
-    }
 
     pub fn size_bytes(&self) -> u64 {
         0
