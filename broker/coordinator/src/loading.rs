@@ -120,7 +120,7 @@ fn replay<M: CoordinatorMachine>(batch: &Batch<'_>, machine: &mut M) -> Result<(
                 Ok(ControlRecord::Commit { .. }) => machine.replay_marker(batch.header.producer_id, true),
                 Ok(ControlRecord::Abort { .. }) => machine.replay_marker(batch.header.producer_id, false),
                 // Another type of control record, as for readers.
-                Ok(ControlRecord::Other { .. }) => {}
+                Ok(ControlRecord::ClearProducers | ControlRecord::Other { .. }) => {}
                 Err(error) => return Err(LoadError::Marker { offset, error }),
             }
             continue;

@@ -455,6 +455,8 @@ impl GroupCopy {
             let is_last = scanner.position() + header.size_bytes() as u64 == source_size;
             let transaction = if !header.is_control() {
                 if transactions.visit_data(header) { BatchTransaction::Aborted } else { BatchTransaction::Committed }
+            } else if !header.has_producer_id() {
+                BatchTransaction::NeededMarker
             } else if let MarkerUse::Needed(aborted) = transactions.visit_marker(header) {
                 self.writer.index_aborted(aborted);
                 BatchTransaction::NeededMarker

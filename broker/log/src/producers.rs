@@ -220,6 +220,9 @@ impl ProducerStateManager {
         appended_ms: Timestamp,
     ) -> Option<AbortedTransaction> {
         if !header.has_producer_id() {
+            if control == Some(ControlRecord::ClearProducers) {
+                self.clear(header.base_offset);
+            }
             return None;
         }
         // The leader's time is exact, and a snapshot has one field for this time and for the response to a duplicate.
@@ -236,9 +239,9 @@ impl ProducerStateManager {
                 state.last_append_ms = appended_ms;
                 return None;
             }
-            // No version of Kafka writes such a record.
-            Some(ControlRecord::Other { .. }) if header.is_control() => return None,
-            Some(ControlRecord::Other { .. }) | None => {
+            // No broker writes such a record with a producer id.
+            Some(ControlRecord::ClearProducers | ControlRecord::Other { .. }) => return None,
+            None => {
                 self.add_data(header, appended_ms);
                 return None;
             }
@@ -262,6 +265,14 @@ impl ProducerStateManager {
             last_offset: marker,
             last_stable_offset: self.unstable.first_open.unwrap_or(marker + 1),
         })
+    }
+
+    /// Forgets all producers at a clearing record. Their open transactions stay unstable until that record is committed.
+    fn clear(&mut self, offset: Offset) {
+        self.states.clear();
+        let open = std::mem::take(&mut self.open).into_keys();
+        self.unstable.ended.extend(open.map(|first_offset| (first_offset, offset)));
+        self.update_first_open();
     }
 
     fn add_data(&mut self, header: &BatchHeader, appended_ms: Timestamp) {

@@ -208,9 +208,10 @@ impl<'a> BatchScanner<'a> {
         header: &BatchHeader,
         end_offset: Offset,
     ) -> Result<Option<ControlRecord>, ScanError> {
-        // A flipped flag leaves the other fields of a marker. A zeroed block also clears the number of records, and a batch
+        // A flipped flag leaves the other fields of a marker or a clearing record. A zeroed block also clears the number of records, and a batch
         // of data with this size has room for one or two.
-        let has_fields_of_marker = header.producer_id >= 0 && header.base_sequence == NO_SEQUENCE;
+        let has_fields_of_marker =
+            (header.producer_id >= 0 || header.max_timestamp == -1) && header.base_sequence == NO_SEQUENCE;
         let is_unlike_data = has_fields_of_marker || !(1..=2).contains(&header.record_count);
         let may_be_marker = header.is_control() || (header.size_bytes() == MARKER_BYTES && is_unlike_data);
         if may_be_marker || self.precedes_gap_or_overlap(header, end_offset)? {

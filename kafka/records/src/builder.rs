@@ -6,12 +6,12 @@
 
 use bytes::Bytes;
 use odradek_model::{
-    NO_PRODUCER_EPOCH, NO_PRODUCER_ID, NO_SEQUENCE, Offset, ProducerEpoch, ProducerId, Timestamp, TimestampType,
-    TransactionVersion,
+    LeaderEpoch, NO_PRODUCER_EPOCH, NO_PRODUCER_ID, NO_SEQUENCE, Offset, ProducerEpoch, ProducerId, Timestamp,
+    TimestampType, TransactionVersion,
 };
 
 use crate::codec::{Compression, compress_into};
-use crate::control::TransactionMarker;
+use crate::control::{ControlRecord, TransactionMarker};
 use crate::header::{BatchHeader, HEADER_BYTES, LENGTH_PREFIX_BYTES, attributes_of, checksum_of};
 use crate::record::{RecordHeader, write_record};
 use crate::validate::{BatchOrigin, ValidatedBatch};
@@ -176,6 +176,20 @@ impl BatchBuilder {
         });
         batch.append(now_ms, Some(&key), Some(&value), &[]);
         batch.build_with_origin(BatchOrigin::Marker(marker))
+    }
+
+    /// The batch of a [clearing record](ControlRecord::ClearProducers) at this offset. It has no timestamp, since the present time
+    /// among a mirror's older records would mislead searches by time, and retention.
+    pub fn clearing_record(offset: Offset, leader_epoch: LeaderEpoch) -> Bytes {
+        let (key, value) = ControlRecord::ClearProducers.to_key_value().expect("it has a key and a value");
+        let mut batch = Self::new(BatchOptions {
+            base_offset: offset,
+            partition_leader_epoch: leader_epoch,
+            control: true,
+            ..BatchOptions::default()
+        });
+        batch.append(-1, Some(&key), Some(&value), &[]);
+        batch.build()
     }
 
     fn build_vec(self) -> Vec<u8> {

@@ -1,10 +1,14 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Control records, which are the transaction markers of KIP-98 (`ControlRecordType`, `EndTransactionMarker` in Kafka).
+//! Control records, which are the transaction markers of KIP-98 (`ControlRecordType`, `EndTransactionMarker` in Kafka),
+//! and Odradek's clearing record.
 //!
 //! The key contains a version and the type of the marker. The value contains a version and the coordinator epoch.
 
 use odradek_model::{ProducerIdAndEpoch, TransactionVersion};
 use thiserror::Error;
+
+/// The type of [`ControlRecord::ClearProducers`], which spells "OD". Kafka counts its types from 0.
+const CLEAR_PRODUCERS: i16 = 0x4f44;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum ControlRecord {
@@ -18,7 +22,10 @@ pub enum ControlRecord {
         /// Epoch of the transaction coordinator.
         coordinator_epoch: i32,
     },
-    /// A type that is not a transaction marker. Readers ignore it.
+    /// The *clearing record*: the log forgets all producers here, with their open transactions. It separates the batches of two
+    /// clusters, which use the same producer ids (docs/protocol/log.md, "The clearing record"). Clients skip it.
+    ClearProducers,
+    /// Any other type. Readers ignore it.
     Other {
         /// Type in the key.
         kind: i16,
@@ -51,8 +58,10 @@ impl ControlRecord {
             return Err(ControlRecordError::Version(version));
         }
         let kind = i16::from_be_bytes([key[2], key[3]]);
-        if !matches!(kind, 0 | 1) {
-            return Ok(Self::Other { kind });
+        match kind {
+            0 | 1 => {}
+            CLEAR_PRODUCERS => return Ok(Self::ClearProducers),
+            _ => return Ok(Self::Other { kind }),
         }
         let value = value.and_then(|value| value.first_chunk::<6>()).ok_or(ControlRecordError::Value)?;
         let version = i16::from_be_bytes([value[0], value[1]]);
@@ -63,16 +72,19 @@ impl ControlRecord {
         Ok(if kind == 0 { Self::Abort { coordinator_epoch } } else { Self::Commit { coordinator_epoch } })
     }
 
-    /// Encodes key and value of a transaction marker; `None` for [`ControlRecord::Other`].
+    /// Encodes key and value; `None` for [`ControlRecord::Other`].
     pub fn to_key_value(self) -> Option<([u8; 4], [u8; 6])> {
         let (kind, epoch) = match self {
-            Self::Abort { coordinator_epoch } => (0u8, coordinator_epoch),
+            Self::Abort { coordinator_epoch } => (0, coordinator_epoch),
             Self::Commit { coordinator_epoch } => (1, coordinator_epoch),
+            // With the size of a marker, it is verified like one during a replay.
+            Self::ClearProducers => (CLEAR_PRODUCERS, 0),
             Self::Other { .. } => return None,
         };
         let mut value = [0; 6];
         value[2..].copy_from_slice(&epoch.to_be_bytes());
-        Some(([0, 0, 0, kind], value))
+        let [high, low] = kind.to_be_bytes();
+        Some(([0, 0, high, low], value))
     }
 }
 
@@ -109,6 +121,8 @@ mod tests {
             assert_eq!(ControlRecord::parse(Some(&key), Some(&value[..5])), Err(ControlRecordError::Value));
             assert_eq!(ControlRecord::parse(Some(&key[..3]), Some(&value)), Err(ControlRecordError::Key));
         }
+        assert_eq!(ControlRecord::ClearProducers.to_key_value(), Some((*b"\0\0OD", [0; 6])));
+        assert_eq!(ControlRecord::parse(Some(b"\0\0OD"), None), Ok(ControlRecord::ClearProducers));
         assert_eq!(ControlRecord::parse(Some(&[0, 0, 0, 2]), None), Ok(ControlRecord::Other { kind: 2 }));
         assert_eq!(ControlRecord::parse(Some(&[0x80, 0, 0, 1]), None), Err(ControlRecordError::Version(-32768)));
         assert_eq!(ControlRecord::parse(None, None), Err(ControlRecordError::Key));

@@ -107,6 +107,7 @@ impl UnreadCounter {
             Some(ControlRecord::Commit { .. }) => {
                 self.committed = self.committed.plus(self.open.remove(&header.producer_id).unwrap_or_default());
             }
+            Some(ControlRecord::ClearProducers) => self.open.clear(),
             _ if header.is_control() || header.record_count <= 0 => {}
             _ => {
                 let (records, offsets) = (i64::from(header.record_count), i64::from(header.last_offset_delta) + 1);

@@ -41,7 +41,7 @@ pub(crate) enum BatchTransaction {
     Committed,
     /// Its transaction was aborted.
     Aborted,
-    /// It ends a transaction that has batches.
+    /// It ends a transaction that has batches, or it is a clearing record, which each replay needs.
     NeededMarker,
     /// It ends a transaction without batches.
     UnneededMarker,

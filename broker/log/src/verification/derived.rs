@@ -65,6 +65,9 @@ impl DerivedCheck {
             }
             return;
         }
+        if control == Some(ControlRecord::ClearProducers) {
+            return self.open.clear();
+        }
         let first_offset = self.open.remove(&header.producer_id);
         if matches!(control, Some(ControlRecord::Commit { .. })) {
             return;

@@ -31,6 +31,8 @@ enum Step {
         producer: i64,
         is_commit: bool,
     },
+    /// A clearing record, unless a transaction is open. The producers then begin with the same numbers again.
+    Clear,
     Commit,
     RestartClean,
     /// The last batch is damaged while the log is closed, so it is lost. If compaction has relied on it, the replica copies
@@ -51,6 +53,7 @@ fn step() -> impl Strategy<Value = Step> {
         8 => (0..PRODUCERS, 1..4usize).prop_map(|(producer, records)| Step::Data { producer, records }),
         2 => (1..4usize).prop_map(|records| Step::Plain { records }),
         5 => (0..PRODUCERS, any::<bool>()).prop_map(|(producer, is_commit)| Step::End { producer, is_commit }),
+        3 => Just(Step::Clear),
         3 => Just(Step::Commit),
         1 => Just(Step::RestartClean),
         1 => Just(Step::RestartDamaged),
@@ -112,14 +115,20 @@ impl Model {
     }
 
     fn epoch(&self, producer: i64) -> i16 {
-        self.batches.iter().filter(|batch| batch.producer == Some(producer) && batch.end.is_some()).count() as i16
+        self.known_batches(producer).filter(|batch| batch.end.is_some()).count() as i16
+    }
+
+    /// The batches of a producer since the last clearing record.
+    fn known_batches(&self, producer: i64) -> impl Iterator<Item = &Logged> {
+        let mut parts = self.batches.rsplit(|batch| batch.producer.is_none() && batch.values.is_empty());
+        parts.next().into_iter().flatten().filter(move |batch| batch.producer == Some(producer))
     }
 
     /// The next sequence number of each producer and epoch, after batches were lost.
     fn update_sequences(&self, sequences: &mut BTreeMap<(i64, i16), i32>) {
         for ((producer, epoch), sequence) in sequences {
             let (mut ends, mut records) = (0, 0);
-            for batch in self.batches.iter().filter(|batch| batch.producer == Some(*producer)) {
+            for batch in self.known_batches(*producer) {
                 records += if ends == *epoch { batch.values.len() as i32 } else { 0 };
                 ends += i16::from(batch.end.is_some());
             }
@@ -263,6 +272,12 @@ proptest! {
                     let end = Some(is_commit);
                     model.batches.push(Logged { base: model.end(), values: Vec::new(), producer: Some(producer), end });
                 }
+                Step::Clear if (0..PRODUCERS).any(|producer| model.is_open(producer)) => {}
+                Step::Clear => {
+                    log.append_copied(&BatchBuilder::clearing_record(model.end(), 0), 0, now_ms).expect("appended");
+                    model.batches.push(Logged { base: model.end(), values: Vec::new(), producer: None, end: None });
+                    model.update_sequences(&mut sequences);
+                }
                 Step::Commit => {
                     model.high_watermark = model.end();
                     log.forget_committed_transactions(model.high_watermark);
@@ -317,6 +332,7 @@ proptest! {
                     let (stable, expected) = model.committed();
                     prop_assert_eq!(follower.unstable_transactions().last_stable_offset(model.high_watermark), stable);
                     prop_assert_eq!(consume(&follower.reader(), stable, 500), expected);
+                    prop_assert!(follower.producers().all(|known| model.known_batches(known.producer.id).count() > 0));
                 }
             }
             let (stable, expected) = model.committed();

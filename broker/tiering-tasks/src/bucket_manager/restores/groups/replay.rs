@@ -58,7 +58,7 @@ impl Replay {
                 match ControlRecord::parse(record.key, record.value).map_err(|error| error.to_string())? {
                     ControlRecord::Commit { .. } => self.end_transaction(header.producer_id, true),
                     ControlRecord::Abort { .. } => self.end_transaction(header.producer_id, false),
-                    ControlRecord::Other { .. } => {}
+                    ControlRecord::ClearProducers | ControlRecord::Other { .. } => {}
                 }
                 continue;
             }
