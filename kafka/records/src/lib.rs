@@ -15,6 +15,7 @@
 //! - To accept a batch from a producer, call [`validate_produced`], which returns a [`ValidatedBatch`]. The log then
 //!   assigns the offsets ([`ValidatedBatch::assign`]) and writes the batch. A message set in format 0 or 1 is
 //!   converted to a batch on the way, so no other code meets these formats.
+//! - To accept the batches of another cluster, call [`MirroredBatches::from_response`].
 //! - To create a batch, as the broker does for its own records, use [`BatchBuilder`].
 //! - To remove records from a stored batch during compaction, use [`Batch::retain`].
 //! - To compute consumer lag, use [`UnreadCounter`].
@@ -27,6 +28,7 @@ mod codec;
 mod control;
 mod header;
 mod legacy_message;
+mod mirrored;
 mod record;
 mod retain;
 mod schema_id;
@@ -40,6 +42,7 @@ pub use codec::{Compression, DecompressError, MAX_DECOMPRESSED_BYTES, compress, 
 pub use control::{ControlRecord, ControlRecordError, TransactionMarker};
 pub use header::{BatchError, BatchHeader, HEADER_BYTES, LENGTH_PREFIX_BYTES, assign, increment_sequence};
 pub use legacy_message::LegacyMessage;
+pub use mirrored::{MirroredBatches, SourceBatchError};
 pub use record::{MalformedRecord, Record, RecordHeader, RecordHeaders};
 pub use retain::RetainedBatch;
 pub use schema_id::{RecordPart, SchemaId, SchemaRules};

@@ -1,12 +1,13 @@
 // SPDX-License-Identifier: Apache-2.0
 //! Record batches. A batch that Produce accepts is readable when it is stored: it has a valid checksum and the client's
 //! records, with successive offsets. Compaction keeps exactly the selected records of it, with their timestamps.
+//! What a mirror accepts is readable too, and its offsets have no gap.
 
 use arbitrary::{Result, Unstructured};
 use odradek_model::{Offset, Timestamp, TimestampType, TopicSettings};
 use odradek_records::{
-    Batch, BatchBuilder, BatchOptions, Compression, HEADER_BYTES, LENGTH_PREFIX_BYTES, ProduceRules, RecordHeader,
-    RetainedBatch, compress, validate_produced,
+    Batch, BatchBuilder, BatchOptions, Batches, Compression, HEADER_BYTES, LENGTH_PREFIX_BYTES, MirroredBatches,
+    ProduceRules, RecordHeader, RetainedBatch, compress, validate_produced,
 };
 
 use crate::edits::{BOUNDARIES, checksum, edit, short_bytes};
@@ -23,6 +24,7 @@ pub fn check(input: &mut Unstructured<'_>) -> Result<()> {
     let sent = batch(input)?;
     // Followers and recovery read batches that this broker has not validated.
     let sent_records = records(&sent);
+    check_mirrored(&sent);
     let Ok(mut accepted) = validate_produced(&sent.into(), &rules, NOW_MS, &mut 0) else { return Ok(()) };
     accepted.assign(BASE_OFFSET, 7, (rules.timestamp_type == TimestampType::LogAppendTime).then_some(NOW_MS));
     let stored = accepted.to_vec();
@@ -44,6 +46,21 @@ pub fn check(input: &mut Unstructured<'_>) -> Result<()> {
     };
     assert_eq!(records(&compacted), Some(all.into_iter().filter(|record| is_kept(record.offset)).collect()));
     Ok(())
+}
+
+fn check_mirrored(response: &[u8]) {
+    let Ok(Some(copied)) = MirroredBatches::from_response(response, Offset::MAX, 0, 7) else { return };
+    let mut next = 0;
+    for batch in Batches::new(copied.bytes()) {
+        let Batch { header, bytes } = batch.expect("only whole batches are copied");
+        assert_eq!((header.base_offset, header.partition_leader_epoch), (next, 7));
+        let all = records(bytes).expect("a copied batch is readable");
+        assert!(all.is_sorted_by(|earlier, later| earlier.offset < later.offset), "{all:?}");
+        assert!(all.iter().all(|record| (next..header.next_offset()).contains(&record.offset)), "{all:?}");
+        assert!(all.iter().all(|record| record.timestamp <= header.max_timestamp), "{all:?}");
+        next = header.next_offset();
+    }
+    assert_eq!(copied.offsets(), 0..next);
 }
 
 fn rules(input: &mut Unstructured<'_>) -> Result<ProduceRules> {
