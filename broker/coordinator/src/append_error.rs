@@ -45,7 +45,8 @@ impl From<&odradek_partition::AppendError> for AppendError {
             odradek_partition::AppendError::Leadership(_) => Self::NotLeader,
             odradek_partition::AppendError::NotEnoughReplicas { .. } => Self::NotEnoughReplicas,
             // Coordinators write no sequence numbers.
-            odradek_partition::AppendError::FirstSequenceUnconfirmed { .. } => Self::Other,
+            odradek_partition::AppendError::FirstSequenceUnconfirmed { .. }
+            | odradek_partition::AppendError::Mirrored => Self::Other,
             odradek_partition::AppendError::Wait(_) => Self::TimedOut,
             odradek_partition::AppendError::Transaction(_) => Self::TransactionUnconfirmed,
             odradek_partition::AppendError::Log(error) => match error {

@@ -13,8 +13,8 @@ use odradek_model::{
     TopicPartition,
 };
 use odradek_partition::{
-    Acks, BrokerStatus, Brokers, FollowerFetch, Followership, Leadership, LocalBroker, Partition, PartitionEffect,
-    PartitionSettings, ProduceOutcome, ProduceWait, WaitToken,
+    Acks, BrokerStatus, Brokers, FollowerFetch, Followership, LeaderInput, Leadership, LocalBroker, Partition,
+    PartitionEffect, PartitionSettings, ProduceOutcome, ProduceWait, WaitToken,
 };
 
 use crate::{
@@ -186,6 +186,7 @@ impl Broker {
             leader_epoch,
             partition_epoch: leader_epoch,
             unclean_epoch: 0,
+            input: LeaderInput::Producers,
             replicas,
             in_sync,
             hand_over: None,
@@ -201,6 +202,7 @@ impl Broker {
             partition_epoch: leader_epoch,
             is_fully_replicated: false,
             unclean_epoch: 0,
+            input: LeaderInput::Producers,
         };
         let effects = self.journal.become_follower(followership, NOW);
         self.report(effects);

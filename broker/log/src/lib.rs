@@ -108,6 +108,7 @@ pub use error::{AppendError, FlushError, LogError, ReadError};
 pub use flush::{CompletedFlush, FlushHandle};
 pub use last_batch::{read_first_offset, read_last_batch};
 pub use log::confirmation::read_confirmed_in;
+pub use log::removals::CountedGaps;
 pub use log::{
     AppendResults, DeletedFiles, DeletedSegments, DeletionStep, LocalDeletion, Log, LogAppendInfo, LogOptions, LogState,
 };

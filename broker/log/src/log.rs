@@ -12,7 +12,7 @@ mod lost_files;
 mod maintenance;
 #[cfg(test)]
 mod properties;
-mod removals;
+pub(crate) mod removals;
 mod shorten;
 mod skipped_records;
 mod tiered_state;

@@ -61,6 +61,9 @@ pub enum AppendError {
         /// First sequence number of the batch.
         sequence: i32,
     },
+    /// POLICY_VIOLATION 44: the partition is a mirror.
+    #[error("the topic is a mirror of a topic in another cluster, and cannot be written")]
+    Mirrored,
     /// REQUEST_TIMED_OUT 7: too many requests wait for the partition. The client may send the batch again.
     #[error(transparent)]
     Wait(#[from] WaitError),

@@ -10,6 +10,8 @@ use bytes::Bytes;
 use odradek_log::EpochEntry;
 use odradek_model::{BrokerId, LeaderEpoch, Offset, PartitionEpoch};
 
+use crate::leader::LeaderInput;
+
 /// The metadata of a partition that another broker leads.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub struct Followership {
@@ -22,6 +24,8 @@ pub struct Followership {
     pub is_fully_replicated: bool,
     /// The leader epoch of the latest election that may have lost committed records.
     pub unclean_epoch: LeaderEpoch,
+    /// Where the leader's records come from.
+    pub input: LeaderInput,
 }
 
 /// Committed records that a follower keeps although its leader lacks them (replication.md, "Older copies of a volume").

@@ -16,6 +16,15 @@ use self::isr::PendingChange;
 pub use self::isr::{HandOverProposal, IsrChange, IsrChangeOutcome, IsrMember};
 use crate::progress::FollowerProgress;
 
+/// Where a leader's records come from. It changes only with the leader epoch.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
+pub enum LeaderInput {
+    /// From clients and coordinators. The leader assigns the offsets.
+    Producers,
+    /// From another cluster, with their offsets ([`crate::Partition::enqueue_mirrored`]).
+    Mirror,
+}
+
 /// The metadata of a partition that this broker leads.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct Leadership {
@@ -25,6 +34,8 @@ pub struct Leadership {
     pub partition_epoch: PartitionEpoch,
     /// The leader epoch of the latest unclean election.
     pub unclean_epoch: LeaderEpoch,
+    /// Where the records of this leader epoch come from.
+    pub input: LeaderInput,
     /// All replicas, the preferred leader first.
     pub replicas: Vec<BrokerId>,
     /// The in-sync replicas, including this broker.
@@ -77,6 +88,7 @@ impl Leader {
     /// Applies newer metadata of the same leader epoch. This settles a pending ISR change: it was committed, or the
     /// controller refuses it because the partition epoch has risen.
     pub(crate) fn update(&mut self, leadership: Leadership, now: MonotonicTime) {
+        assert_eq!(self.leadership.input, leadership.input, "the input changes only with the leader epoch");
         self.followers.retain(|broker, _| leadership.replicas.contains(broker));
         for broker in leadership.replicas.iter().filter(|broker| **broker != self.local) {
             let in_sync = leadership.in_sync.contains(broker);

@@ -30,6 +30,8 @@
 //!    [`Partition::start_tiered_restart`].
 //! 6. **Restore of a backup.** While the replica has a [`Partition::download_position`], take the steps of
 //!    [`Partition::next_download_step`] with the object at that offset.
+//! 7. **Mirror.** A leader with [`LeaderInput::Mirror`] refuses all local batches. Call [`Partition::enqueue_mirrored`] with the
+//!    batches of the source, and run the job as in step 2.
 //!
 //! # Differences from Kafka, all for safety
 //! - A leader resets its followers' progress with each new leader epoch, even if it remains the leader. The metadata
@@ -83,7 +85,8 @@ pub use follower::{
 };
 pub use isolation::Isolation;
 pub use leader::{
-    HandOverEnd, HandOverOutcome, HandOverProposal, HandOverRequest, IsrChange, IsrChangeOutcome, IsrMember, Leadership,
+    HandOverEnd, HandOverOutcome, HandOverProposal, HandOverRequest, IsrChange, IsrChangeOutcome, IsrMember,
+    LeaderInput, Leadership,
 };
 pub use partition::{
     Acks, AppendOutcome, CheckVerdict, CheckpointTicket, CompletedCheck, CompletedDownload, CompletedResponse,

@@ -14,6 +14,7 @@ mod follower_job;
 mod fork;
 mod hand_over;
 mod maintenance;
+mod mirroring;
 #[cfg(any(test, feature = "planted-bugs"))]
 mod planted;
 mod read_quorum;
@@ -187,6 +188,8 @@ pub struct Partition {
     end_recovery: Option<EndRecovery>,
     /// Batches of the leader that no job writes yet, in the order of the log.
     queue: Vec<QueuedBatch>,
+    /// The same for the leader of a mirror. Boxed, since other replicas have none.
+    queued_copy: Option<Box<mirroring::QueuedCopy>>,
     /// Producers whose transactions include the partition, and batches that wait for such a confirmation.
     transactions: Transactions,
     /// Refused batches, which later ones of their producers must not overtake.
@@ -286,6 +289,7 @@ impl Partition {
             lost_log_end: None,
             end_recovery: None,
             queue: Vec::new(),
+            queued_copy: None,
             transactions: Transactions::default(),
             refusals: Refusals::default(),
             writing_bytes: 0,
@@ -414,7 +418,7 @@ impl Partition {
 
     /// Bytes in the log, including all batches that are not written yet.
     pub fn size_bytes(&self) -> u64 {
-        let queued: usize = self.queue.iter().map(QueuedBatch::size_bytes).sum();
+        let queued = self.queued_bytes();
         // The reader sees the batches of a job before the job is complete.
         let is_written = self.reader.log_end_offset() > self.log.log_end_offset();
         self.reader.size_bytes() + (queued + if is_written { 0 } else { self.writing_bytes }) as u64

@@ -82,6 +82,14 @@ pub enum PlantedBug {
     DownloadCommitsAborted,
     /// A download counts as complete without an fsync.
     DownloadNotFlushed,
+    /// The leader of a mirror appends local batches too.
+    MirrorAcceptsProducers,
+    /// A leader appends what it has fetched from the source in an earlier leader epoch.
+    LateSourceResponsesAccepted,
+    /// A follower of a mirror raises its removal offset for gaps that are not committed.
+    UncommittedGapsCounted,
+    /// A mirror leads with a high watermark below its removal offset.
+    MirrorLeadsBelowRemovals,
 }
 
 /// The planted bug that is switched on, if any.

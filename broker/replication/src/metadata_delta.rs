@@ -14,7 +14,7 @@ use odradek_model::{
     BrokerId, BucketState, CleanupPolicy, LeaderEpoch, RETENTION_PAUSED, ThrottledReplicas, TopicDefaults,
     TopicIdPartition, TopicSettings,
 };
-use odradek_partition::{Followership, HandOverRequest, Leadership, RoleChange};
+use odradek_partition::{Followership, HandOverRequest, LeaderInput, Leadership, RoleChange};
 
 use crate::planted::{Planted, PlantedBug};
 use crate::{FetcherId, fetcher_of};
@@ -412,6 +412,7 @@ pub fn role_change(local: BrokerId, partition: &PartitionImage) -> RoleChange {
                 leader_epoch,
                 partition_epoch,
                 unclean_epoch,
+                input: LeaderInput::Producers,
                 replicas,
                 in_sync,
                 hand_over,
@@ -425,6 +426,7 @@ pub fn role_change(local: BrokerId, partition: &PartitionImage) -> RoleChange {
                 partition_epoch,
                 is_fully_replicated,
                 unclean_epoch,
+                input: LeaderInput::Producers,
             })
         }
         None => RoleChange::Leaderless,

@@ -259,6 +259,7 @@ pub(crate) fn append_code(error: &AppendError) -> ErrorCode {
         AppendError::NotEnoughReplicas { .. } | AppendError::FirstSequenceUnconfirmed { .. } => {
             ErrorCode::NotEnoughReplicas
         }
+        AppendError::Mirrored => ErrorCode::PolicyViolation,
         AppendError::Wait(_) => ErrorCode::RequestTimedOut,
         AppendError::Transaction(refusal) => transaction_refusal_code(*refusal),
         AppendError::Log(error) => match error {

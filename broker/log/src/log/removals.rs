@@ -14,8 +14,19 @@ use crate::removal_checkpoint::RemovalCheckpoint;
 use odradek_disk::{Disk, DiskError};
 use odradek_model::{Offset, Timestamp};
 use odradek_records::Batches;
+use std::ops::Range;
 use std::path::Path;
 use std::sync::atomic::Ordering;
+
+/// Which gaps in copied batches may hide a tombstone or a marker that other replicas still need, and so raise the removal offset.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+pub enum CountedGaps {
+    /// All of them, since only compaction leaves gaps.
+    All,
+    /// Those in committed batches. The others come from the source of a mirror, and all replicas get the same ones. Counting them
+    /// would make this replica, as the next leader, tell in-sync followers to delete their logs.
+    Committed,
+}
 
 /// What the writer of a log knows about the removal of tombstones and markers.
 #[derive(Debug, Default)]
@@ -103,9 +114,11 @@ impl Log {
         &mut self,
         batches: &[u8],
         committed: Offset,
+        counted: CountedGaps,
         now_ms: Timestamp,
     ) -> Result<Offset, AppendError> {
-        self.record_gaps(gap_end(batches, self.end), committed).map_err(append_error)?;
+        let counted_end = if counted == CountedGaps::Committed { committed } else { Offset::MAX };
+        self.record_gaps(gap_end(batches, self.end..counted_end), committed).map_err(append_error)?;
         self.append_replicated(batches, now_ms)
     }
 
@@ -168,10 +181,14 @@ impl Log {
     }
 }
 
-/// The offset after the last record from `log_end` on that is missing in these batches or between them; 0 if there is none.
-fn gap_end(batches: &[u8], log_end: Offset) -> Offset {
-    let (mut next, mut gap_end) = (log_end, 0);
+/// The offset after the last record that is missing in or before the batches that begin within `offsets`; 0 if there is none.
+fn gap_end(batches: &[u8], offsets: Range<Offset>) -> Offset {
+    let (mut next, mut gap_end) = (offsets.start, 0);
     for header in Batches::new(batches).map_while(Result::ok).map(|batch| batch.header) {
+        if header.base_offset >= offsets.end {
+            // Compaction may have removed the batches before it, of which some are committed.
+            return if next < offsets.end { offsets.end } else { gap_end };
+        }
         if header.record_count <= header.last_offset_delta {
             gap_end = header.next_offset();
         } else if header.base_offset > next {

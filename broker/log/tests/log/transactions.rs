@@ -8,7 +8,8 @@ use std::path::Path;
 use crate::harness::{NOW_MS, new_disk, open, options, small_settings};
 use odradek_disk::{Disk, Outage, SimulatedDisk, read_small_file};
 use odradek_log::{
-    AppendError, CleanerOptions, CleaningState, CleaningStep, CompactionSettings, Log, LogReader, LogSettings,
+    AppendError, CleanerOptions, CleaningState, CleaningStep, CompactionSettings, CountedGaps, Log, LogReader,
+    LogSettings,
 };
 use odradek_model::{Offset, ProducerIdAndEpoch, TransactionVersion};
 use odradek_records::{BatchBuilder, BatchOptions, Batches, ControlRecord, TransactionMarker, ValidatedBatch};
@@ -274,7 +275,7 @@ proptest! {
                 }
                 Step::Clear if (0..PRODUCERS).any(|producer| model.is_open(producer)) => {}
                 Step::Clear => {
-                    log.append_copied(&BatchBuilder::clearing_record(model.end(), 0), 0, now_ms).expect("appended");
+                    log.append_copied(&BatchBuilder::clearing_record(model.end(), 0), 0, CountedGaps::All, now_ms).expect("appended");
                     model.batches.push(Logged { base: model.end(), values: Vec::new(), producer: None, end: None });
                     model.update_sequences(&mut sequences);
                 }

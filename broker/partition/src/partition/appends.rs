@@ -14,6 +14,7 @@ use odradek_model::{LeaderEpoch, Offset, Timestamp};
 use odradek_records::{BatchOrigin, ValidatedBatch};
 use smallvec::SmallVec;
 
+use super::mirroring::QueuedCopy;
 use super::{Acks, Partition, PartitionEffect, ProduceOutcome};
 use crate::Log;
 use crate::error::{AppendError, LeadershipError};
@@ -62,6 +63,12 @@ pub(super) struct AppendRequest {
     sequence: Option<BatchSequence>,
 }
 
+impl From<&QueuedCopy> for AppendRequest {
+    fn from(copy: &QueuedCopy) -> Self {
+        Self { token: copy.token, awaits_commit: true, size: copy.batches.bytes().len(), sequence: None }
+    }
+}
+
 /// Largest batch that followers get from memory. A read of the file costs each of them as much as several such copies. A leader
 /// has at most one, and none once its records are committed.
 const MAX_COPIED_BYTES: usize = 2 << 10;
@@ -74,6 +81,8 @@ pub struct WriteJob {
     pub(super) leader_epoch: LeaderEpoch,
     pub(super) has_followers: bool,
     pub(super) batches: Vec<QueuedBatch>,
+    /// What a mirror writes instead of `batches`.
+    pub(super) copy: Option<Box<QueuedCopy>>,
     /// Batches that are not written, since they may overtake a refused one.
     pub(super) overtaking: Vec<(AppendRequest, AppendError)>,
 }
@@ -108,6 +117,10 @@ impl WriteJob {
 
     /// Writes the batches. Blocks.
     pub fn run(mut self) -> CompletedWrite {
+        if let Some(copy) = self.copy {
+            let (batches, results) = ([AppendRequest::from(&*copy)].into(), [copy.write(&mut self.log)].into());
+            return CompletedWrite { log: self.log, batches, overtaking: self.overtaking, results, copy: None };
+        }
         let batches: SmallVec<_, 1> = self.batches.iter().map(QueuedBatch::request).collect();
         let copied = match &self.batches[..] {
             [only] if self.has_followers && only.size_bytes() <= MAX_COPIED_BYTES => Some(only.batch.clone()),
@@ -176,7 +189,7 @@ impl Partition {
             software: ProducerSoftware::Other,
             rejected_successor: None,
         };
-        let mut accepted = self.check_append(acks, expected_epoch);
+        let mut accepted = self.check_accepts_producers().and_then(|()| self.check_append(acks, expected_epoch));
         if accepted.is_ok() && queued.awaits_commit {
             // The offset is not known before the batch is written.
             accepted = self.waits.wait_committed(token, Offset::MAX).map_err(AppendError::from);
@@ -211,17 +224,23 @@ impl Partition {
 
     /// Whether batches are queued, or in a job that is not complete.
     pub fn has_unwritten_batches(&self) -> bool {
-        !self.queue.is_empty() || self.writing_bytes > 0
+        !self.queue.is_empty() || self.queued_copy.is_some() || self.writing_bytes > 0
+    }
+
+    /// Size of the batches that no job writes yet.
+    pub(super) fn queued_bytes(&self) -> usize {
+        let copied = self.queued_copy.as_ref().map_or(0, |copy| copy.batches.bytes().len());
+        copied + self.queue.iter().map(QueuedBatch::size_bytes).sum::<usize>()
     }
 
     /// The job that writes all queued batches. `None` if there are none, if a job has the log, or during the pause of a
     /// hand-over. The end of that job or hand-over is the time to call this again.
     pub fn next_write(&mut self) -> Option<WriteJob> {
-        if self.queue.is_empty() || self.is_paused() {
+        if (self.queue.is_empty() && self.queued_copy.is_none()) || self.is_paused() {
             return None;
         }
         let log = self.log.take()?;
-        self.writing_bytes = self.queue.iter().map(QueuedBatch::size_bytes).sum();
+        self.writing_bytes = self.queued_bytes();
         let mut batches = std::mem::take(&mut self.queue);
         let mut overtaking = Vec::new();
         let has_transactions = batches.iter().any(|queued| queued.batch.header().is_transactional());
@@ -243,15 +262,22 @@ impl Partition {
             });
         }
         let has_followers = self.leadership().is_some_and(|leadership| leadership.in_sync.len() > 1);
-        Some(WriteJob { log, leader_epoch: self.epochs.0, has_followers, batches, overtaking })
+        Some(WriteJob {
+            log,
+            leader_epoch: self.epochs.0,
+            has_followers,
+            batches,
+            copy: self.queued_copy.take(),
+            overtaking,
+        })
     }
 
     /// Completes a job: its records become visible to followers and, once committed, to consumers. After an I/O error
     /// no batch that was queued behind the failed one is written, since it may depend on that one.
     pub fn complete_write(&mut self, completed: CompletedWrite) -> (SmallVec<AppendOutcome, 1>, Vec<PartitionEffect>) {
         let CompletedWrite { log, batches, overtaking, results, mut copy } = completed;
+        let (end_before, written_bytes) = (self.log.log_end_offset(), std::mem::take(&mut self.writing_bytes));
         self.log.put_back(log);
-        self.writing_bytes = 0;
         let has_failed = matches!(results.last(), Some(Err(LogAppendError::Disk(_) | LogAppendError::Failed { .. })));
         let mut effects = Vec::new();
         if has_failed {
@@ -272,6 +298,11 @@ impl Partition {
                 self.last_batch = copy.take().map(|bytes| Box::new(LastBatch { offsets, bytes, generation }));
                 has_appended = true;
             }
+        }
+        // A mirror's batches have one result, although only some of them may have been written.
+        if !has_appended && self.log.log_end_offset() > end_before {
+            self.waits.record_append(self.log.log_end_offset(), written_bytes);
+            has_appended = true;
         }
         if has_appended {
             effects.extend(self.advance_high_watermark());
@@ -332,6 +363,7 @@ impl Partition {
         expected_epoch: Option<LeaderEpoch>,
         now_ms: Timestamp,
     ) -> Result<(LogAppendInfo, Vec<PartitionEffect>), AppendError> {
+        self.check_accepts_producers()?;
         self.check_append(acks, expected_epoch)?;
         if self.is_paused() {
             return Err(LeadershipError::NotLeader.into());
@@ -352,7 +384,7 @@ impl Partition {
         Ok((appended, effects))
     }
 
-    fn check_append(&self, acks: Acks, expected_epoch: Option<LeaderEpoch>) -> Result<(), AppendError> {
+    pub(super) fn check_append(&self, acks: Acks, expected_epoch: Option<LeaderEpoch>) -> Result<(), AppendError> {
         let leader = self.leader(expected_epoch)?;
         if self.checkpoint_due {
             // The client retries, and the checkpoint is being written.
@@ -374,7 +406,8 @@ impl Partition {
     pub(super) fn refuse_queue(&mut self, outcome: ProduceOutcome, effects: &mut Vec<PartitionEffect>) {
         let unconfirmed: Vec<_> = self.transactions.take_batches().collect();
         let queued = std::mem::take(&mut self.queue).into_iter().chain(unconfirmed);
-        self.refuse(queued.map(|queued| queued.request()), outcome, effects);
+        let copy = self.queued_copy.take().map(|copy| AppendRequest::from(&*copy));
+        self.refuse(queued.map(|queued| queued.request()).chain(copy), outcome, effects);
     }
 
     /// Refuses the queued batches of clients, although the leader epoch may go on.

@@ -12,7 +12,7 @@
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
-use odradek_log::{AbortedTransaction, LogError};
+use odradek_log::{AbortedTransaction, CountedGaps, LogError};
 use odradek_model::{
     BackupPhase, BucketState, LeaderEpoch, ObjectName, Offset, PARTITION_EPOCH_JUMP, TieredObjects, Timestamp,
     TopicPartition,
@@ -124,7 +124,10 @@ impl DownloadJob {
         let from = self.log.log_end_offset().max(self.log_start);
         let skipped = headers(batches).take_while(|header| header.next_offset() <= from);
         let batches = &batches[skipped.map(|header| header.size_bytes()).sum()..];
-        let end = self.log.append_copied(batches, self.chain.head.name.end, now_ms).map_err(RestoreError::Append)?;
+        let end = self
+            .log
+            .append_copied(batches, self.chain.head.name.end, CountedGaps::All, now_ms)
+            .map_err(RestoreError::Append)?;
         // The high watermark rises only at the end, and the log would keep each transaction in memory until then.
         self.log.forget_committed_transactions(end);
         Ok(())

@@ -5,7 +5,7 @@
 //! depend on roles or waiting requests.
 
 use bytes::Bytes;
-use odradek_log::{AppendError, DamageKind, LeaderEpochs, LogError, ProducerSnapshot, ReadError};
+use odradek_log::{AppendError, CountedGaps, DamageKind, LeaderEpochs, LogError, ProducerSnapshot, ReadError};
 use odradek_model::{LeaderEpoch, Offset, Timestamp};
 use odradek_records::Batches;
 use smallvec::SmallVec;
@@ -24,6 +24,7 @@ pub(super) enum FollowerWork {
         records: Bytes,
         high_watermark: Offset,
         log_start_offset: Offset,
+        counted_gaps: CountedGaps,
     },
     /// Truncate to an offset; because of a divergence if there is an epoch.
     Truncate { to: Offset, diverging_epoch: Option<LeaderEpoch> },
@@ -97,6 +98,7 @@ impl FollowerJob {
                 records,
                 high_watermark: committed,
                 log_start_offset,
+                counted_gaps,
             } => {
                 if precedes_empty_epoch(&log, &records) {
                     let log_end = log.log_end_offset();
@@ -114,7 +116,8 @@ impl FollowerJob {
                 if restarted.is_err() || changes.planned_end.is_some() {
                     return CompletedResponse { log, changes, result: restarted };
                 }
-                let appended = append_records(&mut log, &records, prefix, committed, now_ms, &mut changes);
+                let appended =
+                    append_records(&mut log, &records, prefix, committed, counted_gaps, now_ms, &mut changes);
                 // A full volume needs the leader's log start most of all.
                 if log.has_failed() || matches!(&appended, Err(FollowError::Storage(error)) if !error.is_no_space()) {
                     appended
@@ -212,13 +215,14 @@ fn append_records(
     records: &Bytes,
     prefix: AppendablePrefix,
     committed: Offset,
+    counted_gaps: CountedGaps,
     now_ms: Timestamp,
     changes: &mut LogChanges,
 ) -> Result<(), FollowError> {
     if records.is_empty() {
         return Ok(());
     }
-    let appended = log.append_copied(&records[..prefix.size], committed, now_ms);
+    let appended = log.append_copied(&records[..prefix.size], committed, counted_gaps, now_ms);
     let log_end = log.log_end_offset();
     changes.appended.extend(prefix.batches.into_iter().filter(|(next, _)| *next <= log_end));
     match appended {

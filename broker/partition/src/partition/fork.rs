@@ -29,6 +29,7 @@ impl Partition {
             end_recovery: self.end_recovery,
             last_batch: None,
             queue: self.queue.clone(),
+            queued_copy: self.queued_copy.clone(),
             writing_bytes: self.writing_bytes,
             transactions: super::Transactions::default(),
             refusals: super::Refusals::default(),
@@ -74,7 +75,7 @@ impl Partition {
             Role::Follower(follower) => (follower.following, follower.phase, follower.planned_end).hash(hasher),
         }
         (self.epochs, self.now, self.high_watermark, self.checkpoint_due).hash(hasher);
-        (self.log.is_taken(), self.queue.len()).hash(hasher);
+        (self.log.is_taken(), self.queue.len(), &self.queued_copy).hash(hasher);
     }
 }
 
@@ -85,13 +86,14 @@ impl WriteJob {
             log: Box::new(log),
             leader_epoch: self.leader_epoch,
             batches: self.batches.clone(),
+            copy: self.copy.clone(),
             overtaking: Vec::new(),
             has_followers: self.has_followers,
         }
     }
 
     pub(crate) fn fingerprint(&self, hasher: &mut impl Hasher) {
-        (self.leader_epoch, self.batches.len()).hash(hasher);
+        (self.leader_epoch, self.batches.len(), &self.copy).hash(hasher);
     }
 }
 

@@ -5,7 +5,7 @@
 //! the log or adopt the leader's watermarks. A [`FollowerJob`] then changes the log. This module must not send
 //! requests.
 
-use odradek_log::{LeaderEpochs, ProducerSnapshot};
+use odradek_log::{CountedGaps, LeaderEpochs, ProducerSnapshot};
 use odradek_model::{LeaderEpoch, Offset, Timestamp, TopicPartition};
 
 use super::follower_job::{CompletedResponse, FollowerJob, FollowerWork, invalid_response};
@@ -13,9 +13,10 @@ use super::{Partition, PartitionEffect, ProduceOutcome, Role};
 use crate::committed_epochs::CommittedEpochs;
 use crate::error::FollowError;
 use crate::follower::{
-    FetchPlan, FollowerStep, LeaderFetchResponse, LeaderOffsets, OffsetsPlan, Phase, RefusedTruncation, RequestNumber,
-    TieredRestart, truncation_offset,
+    FetchPlan, FollowerStep, Followership, LeaderFetchResponse, LeaderOffsets, OffsetsPlan, Phase, RefusedTruncation,
+    RequestNumber, TieredRestart, truncation_offset,
 };
+use crate::leader::LeaderInput;
 use crate::planted::PlantedBug;
 
 /// The effects, valid also after an error, and whether the caller has to back off before the next step.
@@ -144,7 +145,7 @@ impl Partition {
             return Ok(None);
         };
         follower.pending = None;
-        let unclean_epoch = follower.following.unclean_epoch;
+        let Followership { unclean_epoch, input, .. } = follower.following;
         let work = match response {
             LeaderFetchResponse::Records { records, high_watermark, log_start_offset } => {
                 self.check_leader_start(log_start_offset)?;
@@ -154,7 +155,16 @@ impl Partition {
                 }
                 let leader_epoch = plan.leader_epoch;
                 (self.confirmed_epoch, self.refused) = (leader_epoch, None);
-                FollowerWork::Append { leader_epoch, unclean_epoch, records, high_watermark, log_start_offset }
+                let is_mirror = input == LeaderInput::Mirror && !self.planted.has(PlantedBug::UncommittedGapsCounted);
+                let counted_gaps = if is_mirror { CountedGaps::Committed } else { CountedGaps::All };
+                FollowerWork::Append {
+                    leader_epoch,
+                    unclean_epoch,
+                    records,
+                    high_watermark,
+                    log_start_offset,
+                    counted_gaps,
+                }
             }
             LeaderFetchResponse::Diverging { epoch, end_offset } => {
                 let may_ask_for_copy = end_offset == 0 && plan.last_fetched_epoch == Some(epoch);

@@ -8,7 +8,7 @@ use odradek_model::{BrokerId, LeaderEpoch, MonotonicTime, TopicPartition, TopicS
 use super::maintenance::start_epoch;
 use super::{Elected, MaintenanceJob, Partition, PartitionEffect, ProduceOutcome, Role};
 use crate::follower::{Follower, Followership};
-use crate::leader::{IsrChange, IsrChangeOutcome, Leader, Leadership};
+use crate::leader::{IsrChange, IsrChangeOutcome, Leader, LeaderInput, Leadership};
 use crate::planted::PlantedBug;
 
 /// The role of a replica in new metadata.
@@ -127,7 +127,9 @@ impl Partition {
         }
         let elected = Elected::new(leadership);
         if self.may_lead(&elected) {
-            self.abort_transactions_with_lost_markers(epochs.0);
+            if elected.leadership.input == LeaderInput::Producers {
+                self.abort_transactions_with_lost_markers(epochs.0);
+            }
             return self.lead(elected.leadership);
         }
         let TopicPartition { topic, partition } = &self.id.topic_partition;
@@ -172,7 +174,7 @@ impl Partition {
             self.share_remote_offsets();
             // Only at the start of an epoch, when the log has been compared with the state. A later state may come from the
             // next leader, and say nothing about the records in this log.
-            let committed = self.tiered_end().min(self.log.log_end_offset());
+            let committed = self.tiered_end().max(self.committed_by_removals()).min(self.log.log_end_offset());
             if committed > self.high_watermark {
                 // Requests of an earlier epoch may wait for records that another leader has replaced.
                 effects.extend(self.wake_all(ProduceOutcome::NotLeader));

@@ -11,6 +11,7 @@ use odradek_model::{BucketPhase, BucketState, LeaderEpoch, Offset, PARTITION_EPO
 
 use super::{Elected, Partition, PartitionEffect, Role};
 use crate::isolation::Isolation;
+use crate::leader::LeaderInput;
 use crate::planted::PlantedBug;
 use crate::view::TieredView;
 
@@ -217,11 +218,12 @@ impl Partition {
     }
 
     /// Whether a transaction is open whose first records were uploaded. Only decided transactions are uploaded, so its marker
-    /// is lost, and the coordinator sends no other.
+    /// is lost, and the coordinator sends no other. A mirror fetches it from its source again.
     pub(super) fn needs_markers(&self, elected: &Elected) -> bool {
         let first_open = self.log.unstable_transactions().first_open_offset();
         self.objects().is_some()
             && first_open.is_some_and(|first| first < self.tiered_end())
+            && elected.leadership.input == LeaderInput::Producers
             && !elected.has_markers
             && !self.planted.has(PlantedBug::RestartWithoutMarkers)
     }

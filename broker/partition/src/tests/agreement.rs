@@ -5,11 +5,11 @@ use std::path::Path;
 use std::sync::Arc;
 
 use odradek_disk::{Disk, SimulatedDisk};
-use odradek_log::{Log, LogOptions, LogSettings};
+use odradek_log::{CountedGaps, Log, LogOptions, LogSettings};
 use odradek_model::{LeaderEpoch, Offset, TopicId};
 use proptest::prelude::*;
 
-use super::memory_log::{Contents, MemoryLog, produced_batch};
+use super::memory_log::{BatchKind, Contents, MemoryLog, produced_batch, stored_batch};
 
 #[derive(Clone, Debug)]
 enum Step {
@@ -22,6 +22,9 @@ enum Step {
     /// Append a leader's batch, `ahead` of the latest epoch.
     Replicate {
         ahead: LeaderEpoch,
+        kind: BatchKind,
+        is_committed: bool,
+        counted: CountedGaps,
     },
     Truncate {
         back: Offset,
@@ -29,10 +32,17 @@ enum Step {
 }
 
 fn step() -> impl Strategy<Value = Step> {
+    let kinds = prop::sample::select(&[BatchKind::Produced, BatchKind::Copied, BatchKind::Filler, BatchKind::Removed]);
+    let counted = prop::sample::select(&[CountedGaps::All, CountedGaps::Committed]);
     prop_oneof![
         (1..3).prop_map(|ahead| Step::AssignEpoch { ahead }),
         Just(Step::Append),
-        (0..3).prop_map(|ahead| Step::Replicate { ahead }),
+        (0..3, kinds, any::<bool>(), counted).prop_map(|(ahead, kind, is_committed, counted)| Step::Replicate {
+            ahead,
+            kind,
+            is_committed,
+            counted
+        }),
         (0..4i64).prop_map(|back| Step::Truncate { back }),
     ]
 }
@@ -66,10 +76,9 @@ macro_rules! apply {
                 let appended = log.append_all([(produced_batch(), 0), (produced_batch(), 0)], latest);
                 assert!(appended.iter().all(Result::is_ok));
             }
-            Step::Replicate { ahead } => {
-                let mut batch = produced_batch();
-                batch.assign(end, latest + ahead, None);
-                log.append_copied(&batch.to_vec(), 0, 0).expect("appended");
+            Step::Replicate { ahead, kind, is_committed, counted } => {
+                let batch = stored_batch(latest + ahead, end, *kind);
+                log.append_copied(&batch, end + Offset::from(*is_committed), *counted, 0).expect("appended");
             }
             Step::Truncate { back } => {
                 let to = (end - back).max(0);
@@ -88,6 +97,7 @@ proptest! {
             apply!(memory, step);
             let end = memory.log_end_offset();
             prop_assert_eq!(real.log_end_offset(), end);
+            prop_assert_eq!(real.removal_offset().min(end), memory.removal_offset().min(end));
             for offset in 0..=end {
                 prop_assert_eq!(real.epoch_at(offset), memory.epoch_at(offset), "at {}", offset);
             }

@@ -37,6 +37,9 @@ const MIXED: Budget = Budget {
     slow_writes: 0,
     hand_overs: 0,
     timeouts: 0,
+    copies: 0,
+    compactions: 0,
+    endings: 0,
 };
 /// Much of everything, for long histories.
 const ROUGH: Budget = Budget {
@@ -50,10 +53,16 @@ const ROUGH: Budget = Budget {
     slow_writes: 6,
     hand_overs: 0,
     timeouts: 0,
+    copies: 0,
+    compactions: 0,
+    endings: 0,
 };
 /// Many hand-overs, and few enough failures that most of them end as planned.
 const PLANNED: Budget =
     Budget { appends: 12, kills: 1, fences: 1, moves: 0, lags: 1, hand_overs: 4, timeouts: 3, ..ROUGH };
+/// A mirror among all other events. Its clients' records are refused until it ends.
+const MIRRORED: Budget =
+    Budget { appends: 3, hand_overs: 1, timeouts: 1, copies: 8, compactions: 2, endings: 1, ..ROUGH };
 
 fn report(name: &str, result: &SearchResult) {
     let SearchResult { states, steps, complete, .. } = result;
@@ -158,6 +167,33 @@ fn no_hand_over_loses_or_repeats_records_of_producers_without_idempotence() {
     }
 }
 
+/// The leader copies a gap and a record, which broker 1 then fetches.
+fn one_copied() -> Vec<Action> {
+    let (leader, follower) = (BrokerId(0), BrokerId(1));
+    let copy = [Action::FetchFromSource { leader, has_gap: true }, Action::DeliverSourceResponse(leader)];
+    let round = [Action::SendFetch(follower), Action::ServeFetch(follower), Action::DeliverResponse(follower)];
+    [&copy[..], &[Action::CompleteWrite(leader)], &round].concat()
+}
+
+#[test]
+fn no_history_of_a_mirror_loses_records_or_mixes_its_inputs() {
+    let (all, two, copied) = (&[0, 1, 2][..], &[0, 1][..], one_copied());
+    let none = Budget { copies: 2, ..Budget::default() };
+    for (name, in_sync, budget, prefix) in [
+        ("mirror, ending", two, Budget { appends: 1, endings: 1, ..none }, &[][..]),
+        ("mirror, moves", all, Budget { moves: 2, ..none }, &copied),
+        ("mirror, death", two, Budget { kills: 1, compactions: 1, ..none }, &copied),
+        ("mirror, hand-over", two, Budget { hand_overs: 1, slow_writes: 1, ..none }, &copied),
+    ] {
+        search(name, &setup(in_sync, 2, budget), prefix, mixed_length() + 2);
+    }
+    for in_sync in [all, two] {
+        for seed in 0..bound("ODRADEK_REPLICATION_WALKS", 1_000) as u64 {
+            report(&format!("a mirror among {in_sync:?}"), &walk(&setup(in_sync, 2, MIRRORED), &[], seed, 120));
+        }
+    }
+}
+
 /// The first seed whose history violates a property, and the violation.
 fn find(bug: Option<PlantedBug>, setup: &Setup, prefix: &[Action], walks: u64) -> (u64, String) {
     let setup = Setup { bug, ..setup.clone() };
@@ -186,6 +222,12 @@ fn every_planted_bug_is_found() {
     }
     let planned = setup(&[0, 1, 2], 2, PLANNED);
     let planned_with_acks_all = Setup { acks: Acks::All, ..planned.clone() };
+    let (mirrored, lagging) = (setup(&[0, 1, 2], 2, MIRRORED), setup(&[0, 1], 2, MIRRORED));
+    // The leader has compacted a committed record, and leads again after a restart, without any replica in sync.
+    let (first, second) = (BrokerId(0), BrokerId(1));
+    let mut restarted = one_copied();
+    restarted.extend([Action::SendFetch(second), Action::ServeFetch(second), Action::Compact(first)]);
+    restarted.extend([Action::Fence(second), Action::Kill(first), Action::Restart(first), Action::Unfence(first)]);
     for (bug, setup, prefix) in [
         (PlantedBug::HighWatermarkFromCommittedIsr, &rough, &[][..]),
         (PlantedBug::ShrinkBeforeCommit, &rough, &[]),
@@ -203,6 +245,10 @@ fn every_planted_bug_is_found() {
         (PlantedBug::HandOverWithoutWaiting, &planned, &[]),
         (PlantedBug::HandOverBeforeResponses, &planned_with_acks_all, &[]),
         (PlantedBug::AppendsResumedTooEarly, &planned, &[]),
+        (PlantedBug::MirrorAcceptsProducers, &mirrored, &[]),
+        (PlantedBug::LateSourceResponsesAccepted, &mirrored, &[]),
+        (PlantedBug::UncommittedGapsCounted, &mirrored, &[]),
+        (PlantedBug::MirrorLeadsBelowRemovals, &lagging, &restarted),
     ] {
         let (seed, what) = find(Some(bug), setup, prefix, 20_000);
         // The same history without the bug violates nothing.

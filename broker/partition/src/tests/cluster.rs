@@ -6,12 +6,14 @@
 
 mod fingerprint;
 mod hand_over;
+mod mirroring;
 
 use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::sync::{Arc, Mutex};
 
 use odradek_model::{BrokerEpoch, BrokerId, MonotonicTime, NamedPartition, Offset, TopicId, TopicName, TopicPartition};
+use odradek_records::MirroredBatches;
 
 use self::hand_over::Producers;
 use super::controller::{BROKERS, Controller, Metadata, all_brokers};
@@ -19,8 +21,9 @@ use super::memory_log::{Contents, MemoryLog, produced_batch};
 use super::properties::Committed;
 use crate::{
     Acks, BrokerStatus, Brokers, FetchPlan, FollowerFetch, FollowerFetchError, FollowerFetchOutcome, FollowerJob,
-    FollowerStep, Followership, IsrChange, IsrChangeOutcome, LeaderFetchResponse, Leadership, LeadershipError,
-    LocalBroker, Partition, PartitionEffect, PartitionSettings, PlantedBug, RoleChange, WaitToken, WriteJob,
+    FollowerStep, Followership, IsrChange, IsrChangeOutcome, LeaderFetchResponse, LeaderInput, Leadership,
+    LeadershipError, LocalBroker, Partition, PartitionEffect, PartitionSettings, PlantedBug, RoleChange, WaitToken,
+    WriteJob,
 };
 
 const LAG_TIME_MAX_MS: i64 = 10;
@@ -45,6 +48,12 @@ pub(super) struct Budget {
     pub(super) hand_overs: u8,
     /// How often a timeout of a hand-over passes.
     pub(super) timeouts: u8,
+    /// Fetches from the source. If there are any, the partition begins as a mirror.
+    pub(super) copies: u8,
+    /// Records that compaction removes on one replica.
+    pub(super) compactions: u8,
+    /// Whether the mirror may end.
+    pub(super) endings: u8,
 }
 
 /// Initial state of a history, and the events that may happen in it.
@@ -106,6 +115,15 @@ pub(super) enum Action {
     RequireHandOver,
     WithdrawHandOver,
     HandOverTimePasses,
+    /// The source responds with one record. With a gap, it lacks the record that the leader asked for.
+    FetchFromSource {
+        leader: BrokerId,
+        has_gap: bool,
+    },
+    /// The leader queues that response, and starts to write it.
+    DeliverSourceResponse(BrokerId),
+    Compact(BrokerId),
+    EndMirror,
 }
 
 /// The metadata that one broker has applied.
@@ -190,6 +208,7 @@ pub(super) struct Cluster {
     old_requests: BTreeMap<BrokerId, Fetch>,
     responses: BTreeMap<BrokerId, Response>,
     late_responses: BTreeMap<BrokerId, Response>,
+    source_responses: BTreeMap<BrokerId, MirroredBatches>,
     isr_changes: Vec<IsrMessage>,
     isr_outcomes: Vec<(IsrMessage, IsrChangeOutcome)>,
     now: MonotonicTime,
@@ -218,6 +237,7 @@ impl Cluster {
         let in_sync = setup.in_sync.iter().copied().map(BrokerId).collect();
         let mut controller = Controller::new(in_sync, setup.min_in_sync as usize);
         controller.remembers_refusals = setup.controller_remembers_refusals;
+        controller.now.input = if setup.budget.copies > 0 { LeaderInput::Mirror } else { LeaderInput::Producers };
         let first = Arc::new(controller.now.clone());
         let broker = |id: i32| {
             let (log, metadata) = (MemoryLog::new(Contents::default()), Arc::new(AppliedMetadata::default()));
@@ -233,6 +253,7 @@ impl Cluster {
             old_requests: BTreeMap::new(),
             responses: BTreeMap::new(),
             late_responses: BTreeMap::new(),
+            source_responses: BTreeMap::new(),
             isr_changes: Vec::new(),
             isr_outcomes: Vec::new(),
             now: MonotonicTime(0),
@@ -307,6 +328,7 @@ impl Cluster {
             leader_epoch: metadata.leader_epoch,
             partition_epoch: metadata.partition_epoch,
             unclean_epoch: metadata.leader_epoch,
+            input: metadata.input,
             replicas: all_brokers().collect(),
             in_sync: metadata.in_sync.clone(),
             hand_over: metadata.hand_over.clone().map(Box::new),
@@ -328,6 +350,7 @@ impl Cluster {
                         partition_epoch,
                         is_fully_replicated: false,
                         unclean_epoch: leader_epoch,
+                        input: metadata.input,
                     },
                     now,
                 )
@@ -343,6 +366,7 @@ impl Cluster {
     /// All events that can happen now.
     pub(super) fn actions(&self) -> Vec<Action> {
         let mut actions = self.hand_over_actions();
+        actions.extend(self.mirror_actions());
         let budget = &self.budget;
         for id in all_brokers() {
             let broker = self.broker(id);
@@ -476,6 +500,8 @@ impl Cluster {
                 self.budget.slow_writes -= 1;
                 self.broker(id).log.contents().next_write_fails = true;
                 self.complete_write(id);
+                // A mirror's job may have failed before it reached the log.
+                self.broker(id).log.contents().next_write_fails = false;
             }
             Action::KillAfterWrite(id) => {
                 match self.broker_mut(id).running.take() {
@@ -566,6 +592,7 @@ impl Cluster {
                 }
                 self.responses.remove(&id);
                 self.late_responses.remove(&id);
+                self.source_responses.remove(&id);
                 self.isr_outcomes.retain(|(message, _)| message.sender != id);
                 self.producers.waiting.retain(|(broker, _)| *broker != id);
             }
@@ -599,6 +626,10 @@ impl Cluster {
             Action::RequireHandOver => self.request_hand_over(self.possible_successors(), true),
             Action::WithdrawHandOver => self.withdraw_hand_over(),
             Action::HandOverTimePasses => self.pass_hand_over_time(),
+            Action::FetchFromSource { leader, has_gap } => self.fetch_from_source(leader, has_gap),
+            Action::DeliverSourceResponse(id) => self.deliver_source_response(id),
+            Action::Compact(id) => self.compact(id),
+            Action::EndMirror => self.end_mirror(),
         }
         while let Some(id) = self.producers.resumed.pop() {
             self.start_write(id);
@@ -734,8 +765,13 @@ impl Cluster {
         for round in 0..60 {
             // One more record, so that there is something to commit.
             let leader = self.controller.now.leader.filter(|_| round == 30);
-            if let Some(leader) = leader {
-                self.apply(Action::Append(leader));
+            match (leader, self.controller.now.input) {
+                (Some(leader), LeaderInput::Producers) => self.apply(Action::Append(leader)),
+                (Some(leader), LeaderInput::Mirror) => {
+                    self.budget.copies = 1;
+                    self.apply(Action::FetchFromSource { leader, has_gap: true });
+                }
+                (None, _) => {}
             }
             if round == 20 {
                 self.budget.lags = 1;

@@ -6,7 +6,7 @@
 
 use odradek_model::{BrokerEpoch, BrokerId, LeaderEpoch, PartitionEpoch};
 
-use crate::{BrokerStatus, Brokers, HandOverProposal, HandOverRequest, IsrChange, IsrChangeOutcome};
+use crate::{BrokerStatus, Brokers, HandOverProposal, HandOverRequest, IsrChange, IsrChangeOutcome, LeaderInput};
 
 pub(super) const BROKERS: usize = 3;
 
@@ -25,6 +25,7 @@ pub(super) struct Metadata {
     pub(super) eligible: Vec<BrokerId>,
     pub(super) brokers: [BrokerStatus; BROKERS],
     pub(super) hand_over: Option<HandOverRequest>,
+    pub(super) input: LeaderInput,
 }
 
 impl Brokers for Metadata {
@@ -54,6 +55,7 @@ impl Controller {
             eligible: Vec::new(),
             brokers: [status(0), status(1), status(2)],
             hand_over: None,
+            input: LeaderInput::Producers,
         };
         Self { now, min_in_sync, refused_attempt: 0, remembers_refusals: true }
     }
@@ -116,6 +118,13 @@ impl Controller {
         self.now.hand_over = request;
         self.now.partition_epoch += 1;
         self.refused_attempt = 0;
+    }
+
+    /// Makes a mirrored partition writable, in a new leader epoch.
+    pub(super) fn end_mirror(&mut self) {
+        self.now.input = LeaderInput::Producers;
+        self.now.leader_epoch += 1;
+        self.set_hand_over(None);
     }
 
     /// Sets the ISR, updates the ELR, and elects a leader if the current one is no longer valid.

@@ -2,7 +2,7 @@
 //! An in-memory log that is cheap to copy, and that replaces `odradek_log::Log` and its reader in unit tests.
 //!
 //! It stores only the leader epoch of each record. That is enough, because an epoch has only one leader, so the epoch
-//! and the offset identify a record. Each batch contains one record.
+//! and the offset identify a record. Each batch has one offset. Only the batches of mirrors have a [`BatchKind`] too.
 
 #![allow(clippy::unnecessary_wraps, clippy::unused_self, reason = "the signatures are those of odradek_log")]
 
@@ -17,12 +17,25 @@ use bytes::Bytes;
 use odradek_disk::{DiskError, DiskOperation};
 use odradek_log::{
     AbortedTransaction, AppendError, AppendResults, CleanableLog, CleanerOptions, CleaningPass, CleaningState,
-    CompletedFlush, DeletedFiles, DeletedSegments, DeletionStep, DiskAccess, EpochEntry, FileRegion, FlushHandle,
-    LeaderEpochs, LocalDeletion, LogAppendInfo, LogError, LogSlice, LogState, ProducerDescription, ProducerSnapshot,
-    ReadError, TimestampAndOffset, UnstableTransactions,
+    CompletedFlush, CountedGaps, DeletedFiles, DeletedSegments, DeletionStep, DiskAccess, EpochEntry, FileRegion,
+    FlushHandle, LeaderEpochs, LocalDeletion, LogAppendInfo, LogError, LogSlice, LogState, ProducerDescription,
+    ProducerSnapshot, ReadError, TimestampAndOffset, UnstableTransactions,
 };
 use odradek_model::{LeaderEpoch, LocalStart, Offset, ProducerIdAndEpoch, Timestamp, TopicSettings};
-use odradek_records::{BatchBuilder, BatchOptions, Batches, ValidatedBatch};
+use odradek_records::{Batch, BatchBuilder, BatchOptions, Batches, ValidatedBatch};
+
+/// What a batch contains. Its timestamp has this number.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub(super) enum BatchKind {
+    /// No record, since the source of a mirror had a gap here.
+    Filler = -1,
+    /// A record of a client.
+    Produced = 0,
+    /// A record of the source.
+    Copied = 1,
+    /// No record, since compaction has removed it in this cluster.
+    Removed = 2,
+}
 
 /// What is on the disk.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
@@ -31,6 +44,9 @@ pub(super) struct Contents {
     pub(super) records: Vec<LeaderEpoch>,
     /// Start offset of each leader epoch.
     pub(super) epochs: Vec<(LeaderEpoch, Offset)>,
+    /// The batches that are not [`BatchKind::Produced`].
+    kinds: BTreeMap<Offset, BatchKind>,
+    pub(super) removal_offset: Offset,
     /// Whether the next write of a leader fails.
     pub(super) next_write_fails: bool,
 }
@@ -46,6 +62,7 @@ impl Contents {
 
     fn assign_epoch(&mut self, epoch: LeaderEpoch, start_offset: Offset) {
         if self.epochs.last().is_none_or(|(last, _)| *last < epoch) {
+            self.limit_removal_offset();
             self.epochs.retain(|(_, other)| *other < start_offset);
             self.epochs.push((epoch, start_offset));
         }
@@ -55,19 +72,41 @@ impl Contents {
         self.records.truncate(offset as usize);
         let end = self.end();
         self.epochs.retain(|(_, start)| *start < end);
+        self.kinds.retain(|offset, _| *offset < end);
+    }
+
+    pub(super) fn kind(&self, offset: Offset) -> BatchKind {
+        self.kinds.get(&offset).copied().unwrap_or(BatchKind::Produced)
+    }
+
+    /// Compaction removes a tombstone.
+    pub(super) fn remove(&mut self, offset: Offset) {
+        self.kinds.insert(offset, BatchKind::Removed);
+        self.removal_offset = self.removal_offset.max(offset + 1);
+    }
+
+    fn limit_removal_offset(&mut self) {
+        self.removal_offset = self.removal_offset.min(self.end());
+    }
+
+    fn fail_if_planned(&mut self) -> Result<(), AppendError> {
+        if std::mem::take(&mut self.next_write_fails) {
+            return Err(DiskError::new(DiskOperation::Write, Path::new("0.log"), io::Error::other("injected")).into());
+        }
+        Ok(())
     }
 }
 
 static NO_TRANSACTIONS: LazyLock<UnstableTransactions> = LazyLock::new(UnstableTransactions::default);
 
 thread_local! {
-    static STORED_BATCHES: RefCell<BTreeMap<(LeaderEpoch, Offset), Bytes>> = const { RefCell::new(BTreeMap::new()) };
-    static PRODUCED_BATCH: ValidatedBatch = build_batch();
+    static STORED_BATCHES: RefCell<BTreeMap<(LeaderEpoch, Offset, BatchKind), Bytes>> = const { RefCell::new(BTreeMap::new()) };
+    static PRODUCED_BATCH: ValidatedBatch = build_batch(BatchKind::Produced);
 }
 
-fn build_batch() -> ValidatedBatch {
+fn build_batch(kind: BatchKind) -> ValidatedBatch {
     let mut builder = BatchBuilder::new(BatchOptions::default());
-    builder.append(0, None, None, &[]);
+    builder.append(kind as Timestamp, None, None, &[]);
     builder.build_validated()
 }
 
@@ -77,12 +116,18 @@ pub(super) fn produced_batch() -> ValidatedBatch {
 }
 
 /// The batch at an offset, as the leader of that epoch stored it.
-fn stored_batch(epoch: LeaderEpoch, offset: Offset) -> Bytes {
+pub(super) fn stored_batch(epoch: LeaderEpoch, offset: Offset, kind: BatchKind) -> Bytes {
     STORED_BATCHES.with_borrow_mut(|batches| {
-        let stored = batches.entry((epoch, offset)).or_insert_with(|| {
-            let mut batch = produced_batch();
+        let stored = batches.entry((epoch, offset, kind)).or_insert_with(|| {
+            let mut batch = build_batch(kind);
             batch.assign(offset, epoch, None);
-            batch.to_vec().into()
+            let whole = batch.to_vec();
+            match kind {
+                BatchKind::Produced | BatchKind::Copied => whole.into(),
+                BatchKind::Filler | BatchKind::Removed => {
+                    Batch::parse(&whole).expect("a batch").without_records().to_vec().into()
+                }
+            }
         });
         stored.clone()
     })
@@ -107,9 +152,8 @@ impl MemoryLog {
         leader_epoch: LeaderEpoch,
     ) -> AppendResults {
         let mut contents = self.contents();
-        if std::mem::take(&mut contents.next_write_fails) {
-            let error = DiskError::new(DiskOperation::Write, Path::new("0.log"), io::Error::other("injected"));
-            return [Err(error.into())].into();
+        if let Err(error) = contents.fail_if_planned() {
+            return [Err(error)].into();
         }
         let append = |_| {
             let offset = contents.end();
@@ -144,10 +188,13 @@ impl MemoryLog {
     pub fn append_copied(
         &mut self,
         batches: &[u8],
-        _committed: Offset,
+        committed: Offset,
+        counted: CountedGaps,
         _now_ms: Timestamp,
     ) -> Result<Offset, AppendError> {
         let mut contents = self.contents();
+        contents.fail_if_planned()?;
+        contents.limit_removal_offset();
         for batch in Batches::new(batches) {
             let header = batch.expect("the network damages no batches").header;
             let (found, end) = (header.base_offset, contents.end());
@@ -156,6 +203,12 @@ impl MemoryLog {
             }
             contents.assign_epoch(header.partition_leader_epoch, found);
             contents.records.push(header.partition_leader_epoch);
+            let kinds = [BatchKind::Filler, BatchKind::Copied, BatchKind::Removed];
+            let kind = kinds.into_iter().find(|kind| *kind as Timestamp == header.max_timestamp);
+            contents.kinds.extend(kind.map(|kind| (found, kind)));
+            if header.record_count == 0 && (counted == CountedGaps::All || found < committed) {
+                contents.removal_offset = found + 1;
+            }
         }
         Ok(contents.end())
     }
@@ -292,11 +345,11 @@ impl MemoryLog {
     }
 
     pub fn removal_offset(&self) -> Offset {
-        0
+        self.contents().removal_offset
     }
 
     pub fn may_have_gaps(&self) -> bool {
-        false
+        self.removal_offset() > 0
     }
 
     pub fn hold_removals(&mut self, _is_held: bool) {}
@@ -417,8 +470,9 @@ impl MemoryLog {
     ) -> Result<LogSlice, ReadError> {
         let contents = self.contents();
         let next_offset = up_to.min(contents.end());
-        let batches: Vec<_> =
-            (from..next_offset).map(|offset| stored_batch(contents.records[offset as usize], offset)).collect();
+        let batches: Vec<_> = (from..next_offset)
+            .map(|offset| stored_batch(contents.records[offset as usize], offset, contents.kind(offset)))
+            .collect();
         let bytes = if let [one] = &batches[..] { one.clone() } else { batches.concat().into() };
         Ok(LogSlice { bytes, base_offset: from, next_offset })
     }

@@ -31,6 +31,7 @@ pub(super) fn check_step(before: &Cluster, after: &mut Cluster) -> Result<(), St
         check_one_change_at_a_time(before, after, id)?;
     }
     after.check_hand_overs()?;
+    after.check_mirror()?;
     check_state(after)
 }
 

@@ -106,9 +106,13 @@ fn weight(action: Action) -> usize {
         | Action::ApplyNewestMetadata(_)
         | Action::ServeIsrChange(_)
         | Action::DeliverIsrOutcome(_)
+        | Action::DeliverSourceResponse(_)
         | Action::Unfence(_) => 8,
         Action::Append(_) | Action::Restart(_) | Action::CompleteWrite(_) => 6,
-        Action::AppendSlowly(_) | Action::DeliverResponseSlowly(_) | Action::RequestHandOver(_) => 4,
+        Action::AppendSlowly(_)
+        | Action::DeliverResponseSlowly(_)
+        | Action::RequestHandOver(_)
+        | Action::FetchFromSource { .. } => 4,
         Action::Tick(_) | Action::DeliverLateResponse(_) | Action::ServeOldFetch(_) => 3,
         Action::LagTimePasses
         | Action::RepeatMetadata(_)
@@ -124,7 +128,9 @@ fn weight(action: Action) -> usize {
         | Action::RequireHandOver
         | Action::WithdrawHandOver
         | Action::HandOverTimePasses
+        | Action::Compact(_)
         | Action::MoveLeader(_) => 2,
+        Action::EndMirror => 1,
     }
 }
 

@@ -9,7 +9,9 @@ use crate::harness::{LOG_DIR, NOW, Replicas, open_log, partition_id, plain};
 use odradek_disk::{Disk, OpenMode, Outage, SimulatedDisk, read_small_file};
 use odradek_log::{CleanerOptions, CleaningState, CleaningStep, CompactionSettings, LogSettings};
 use odradek_model::{BrokerId, MonotonicTime, Timestamp};
-use odradek_partition::{Acks, Isolation, Leadership, LocalBroker, Partition, PartitionEffect, WaitToken, Waiting};
+use odradek_partition::{
+    Acks, Isolation, LeaderInput, Leadership, LocalBroker, Partition, PartitionEffect, WaitToken, Waiting,
+};
 use odradek_records::{BatchBuilder, BatchOptions, Batches};
 use std::path::Path;
 
@@ -145,8 +147,15 @@ fn a_record_stays_until_a_later_one_with_its_key_is_fsynced() {
         disk.sync_dir(Path::new("/")).expect("synced");
         let mut partition = Partition::new(partition_id(), LocalBroker::alone(BrokerId(0)), plain(1), log, 0);
         let (replicas, in_sync) = (vec![BrokerId(0)], vec![BrokerId(0)]);
-        let leadership =
-            Leadership { leader_epoch: 1, partition_epoch: 1, unclean_epoch: 0, replicas, in_sync, hand_over: None };
+        let leadership = Leadership {
+            leader_epoch: 1,
+            partition_epoch: 1,
+            unclean_epoch: 0,
+            input: LeaderInput::Producers,
+            replicas,
+            in_sync,
+            hand_over: None,
+        };
         partition.become_leader(leadership, MonotonicTime(0)).expect("leads");
         // One batch in each segment.
         for (offset, key) in [b"a", b"b", b"a", b"c"].into_iter().enumerate() {

@@ -11,7 +11,7 @@ use odradek_model::{
     BackupPhase, BucketPhase, BucketState, LeaderEpoch, LogStart, ObjectEntry, ObjectName, Offset,
     PARTITION_EPOCH_JUMP, TieredObjects,
 };
-use odradek_partition::{DownloadStep, DownloadedObject, FollowerStep, LeadershipError};
+use odradek_partition::{DownloadStep, DownloadedObject, FollowerStep, LeaderInput, LeadershipError};
 use odradek_records::{BatchBuilder, BatchOptions};
 
 use crate::harness::{NOW, Replicas, plain};
@@ -237,16 +237,23 @@ fn a_refill_continues_a_prefix_of_the_backup_without_its_older_objects() {
 
 #[test]
 fn a_refill_that_is_given_up_aborts_the_transactions_whose_markers_it_has_not_reached() {
-    let mut test = Download::new(0, false);
-    test.use_whole_objects();
-    test.replicas.on(0).begin_refill(7);
-    test.write(0, 0);
-    test.write(0, 1);
-    test.publish(BucketPhase::Backup(BackupPhase::Uploading));
-    let partition = test.replicas.on(0);
-    assert!(partition.leadership().is_some());
-    let aborted = partition.reader().aborted_transactions(0, 5).expect("readable");
-    assert_eq!(aborted.iter().map(|aborted| (aborted.producer_id, aborted.last_offset)).collect::<Vec<_>>(), [(1, 4)]);
+    // A mirror fetches these markers from its source.
+    for (input, expected) in [(LeaderInput::Producers, &[(1, 4)][..]), (LeaderInput::Mirror, &[])] {
+        let mut test = Download::new(0, false);
+        test.replicas.input = input;
+        test.use_whole_objects();
+        test.replicas.on(0).begin_refill(7);
+        test.write(0, 0);
+        test.write(0, 1);
+        test.publish(BucketPhase::Backup(BackupPhase::Uploading));
+        let partition = test.replicas.on(0);
+        assert!(partition.leadership().is_some());
+        let aborted = partition.reader().aborted_transactions(0, 5).expect("readable");
+        assert_eq!(
+            aborted.iter().map(|aborted| (aborted.producer_id, aborted.last_offset)).collect::<Vec<_>>(),
+            expected
+        );
+    }
 }
 
 #[test]

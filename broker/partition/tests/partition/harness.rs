@@ -12,8 +12,8 @@ use odradek_model::{
 };
 use odradek_partition::{
     Acks, BrokerStatus, Brokers, FetchPlan, FollowError, FollowerFetch, FollowerFetchError, FollowerFetchOutcome,
-    FollowerStep, Followership, IsrChange, LeaderFetchResponse, Leadership, LocalBroker, Partition, PartitionEffect,
-    PartitionSettings, TieredRestart,
+    FollowerStep, Followership, IsrChange, LeaderFetchResponse, LeaderInput, Leadership, LocalBroker, Partition,
+    PartitionEffect, PartitionSettings, TieredRestart,
 };
 use odradek_records::{BatchBuilder, BatchOptions, Batches, ValidatedBatch};
 
@@ -57,6 +57,8 @@ pub(crate) struct Replicas {
     pub(crate) settings: PartitionSettings,
     /// The epoch of the last unclean election. Without one, followers give up whatever their leader lacks.
     pub(crate) unclean_epoch: Option<LeaderEpoch>,
+    /// The input in the next elections.
+    pub(crate) input: LeaderInput,
     /// Whether a restart opens the log as part of a tiered topic.
     pub(crate) is_tiered: bool,
     compaction: Option<CompactionSettings>,
@@ -140,6 +142,7 @@ impl Replicas {
             now: MonotonicTime(0),
             settings,
             unclean_epoch: None,
+            input: LeaderInput::Producers,
             is_tiered: false,
             compaction,
         };
@@ -195,9 +198,16 @@ impl Replicas {
     ) -> Vec<PartitionEffect> {
         let replicas = (0..self.each.len() as i32).map(id).collect();
         let in_sync = in_sync.iter().copied().map(id).collect();
-        let unclean_epoch = self.unclean_epoch.unwrap_or(0);
-        let leadership =
-            Leadership { leader_epoch: epoch, partition_epoch, unclean_epoch, replicas, in_sync, hand_over: None };
+        let (unclean_epoch, input) = (self.unclean_epoch.unwrap_or(0), self.input);
+        let leadership = Leadership {
+            leader_epoch: epoch,
+            partition_epoch,
+            unclean_epoch,
+            input,
+            replicas,
+            in_sync,
+            hand_over: None,
+        };
         let now = self.now;
         self.on(leader).become_leader(leadership, now).expect("leads")
     }
@@ -210,7 +220,7 @@ impl Replicas {
         leader_epoch: LeaderEpoch,
         partition_epoch: i32,
     ) -> Vec<PartitionEffect> {
-        let (now, unclean_epoch) = (self.now, self.unclean_epoch.unwrap_or(LeaderEpoch::MAX));
+        let (now, unclean_epoch, input) = (self.now, self.unclean_epoch.unwrap_or(LeaderEpoch::MAX), self.input);
         self.on(follower).become_follower(
             Followership {
                 leader: id(leader),
@@ -218,6 +228,7 @@ impl Replicas {
                 partition_epoch,
                 is_fully_replicated: false,
                 unclean_epoch,
+                input,
             },
             now,
         )

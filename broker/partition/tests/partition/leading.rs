@@ -5,8 +5,8 @@ use crate::harness::{LAG, Replicas, batch, id, members, plain, proposed};
 use odradek_model::{LeaderEpoch, TopicSettings};
 use odradek_partition::{
     Acks, AppendError, DeleteOutcome, DeleteRecordsError, FollowerFetchError, FollowerFetchOutcome, Isolation,
-    IsrChangeOutcome, Leadership, LeadershipError, ListOffsetsError, OffsetSpec, PartitionEffect, ProduceOutcome,
-    ProduceWait, RoleChange, WaitToken, Waiting,
+    IsrChangeOutcome, LeaderInput, Leadership, LeadershipError, ListOffsetsError, OffsetSpec, PartitionEffect,
+    ProduceOutcome, ProduceWait, RoleChange, WaitToken, Waiting,
 };
 
 const READ: Isolation = Isolation::ReadUncommitted;
@@ -89,6 +89,7 @@ fn between_role_change_and_settings_the_larger_minimum_is_in_force() {
             leader_epoch: 1,
             partition_epoch,
             unclean_epoch: 0,
+            input: LeaderInput::Producers,
             replicas: replicas_of,
             in_sync,
             hand_over: None,

@@ -7,6 +7,7 @@ mod following;
 mod hand_over;
 mod harness;
 mod leading;
+mod mirroring;
 mod readers;
 mod real_disk;
 mod replica;

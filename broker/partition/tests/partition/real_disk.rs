@@ -11,8 +11,8 @@ use odradek_model::{
     BrokerId, MonotonicTime, NamedPartition, Offset, TopicId, TopicName, TopicPartition, TopicSettings,
 };
 use odradek_partition::{
-    Acks, AppendError, Isolation, Leadership, LocalBroker, OffsetSpec, Partition, PartitionEffect, PartitionSettings,
-    ProduceOutcome, ProduceWait, ReadError, WaitToken,
+    Acks, AppendError, Isolation, LeaderInput, Leadership, LocalBroker, OffsetSpec, Partition, PartitionEffect,
+    PartitionSettings, ProduceOutcome, ProduceWait, ReadError, WaitToken,
 };
 use odradek_records::{
     BatchBuilder, BatchOptions, Batches, Compression, ProduceRules, ValidatedBatch, validate_produced,
@@ -43,6 +43,7 @@ fn become_leader(partition: &mut Partition, leader_epoch: i32) -> Vec<PartitionE
         leader_epoch,
         partition_epoch: leader_epoch,
         unclean_epoch: 0,
+        input: LeaderInput::Producers,
         replicas: alone.clone(),
         in_sync: alone,
         hand_over: None,

@@ -7,9 +7,9 @@ use odradek_disk::{DiskOperation, Fault, Resource, Shortage, SimulatedDisk, read
 use odradek_log::LogSettings;
 use odradek_model::{BrokerId, LeaderEpoch, MonotonicTime, Offset, Timestamp, TopicSettings};
 use odradek_partition::{
-    Acks, AppendError, AppendOutcome, Isolation, Leadership, LeadershipError, ListOffsetsError, LocalBroker, MAX_WAITS,
-    OffsetSpec, Partition, PartitionEffect, PartitionSettings, ProduceOutcome, ProduceWait, WaitError, WaitToken,
-    Waiting,
+    Acks, AppendError, AppendOutcome, Isolation, LeaderInput, Leadership, LeadershipError, ListOffsetsError,
+    LocalBroker, MAX_WAITS, OffsetSpec, Partition, PartitionEffect, PartitionSettings, ProduceOutcome, ProduceWait,
+    WaitError, WaitToken, Waiting,
 };
 use odradek_records::{BatchBuilder, BatchOptions, Batches, ValidatedBatch};
 use proptest::prelude::*;
@@ -31,6 +31,7 @@ fn leadership(leader_epoch: LeaderEpoch, partition_epoch: i32, replicas: i32, in
         leader_epoch,
         partition_epoch,
         unclean_epoch: 0,
+        input: LeaderInput::Producers,
         replicas: (0..replicas).map(BrokerId).collect(),
         in_sync: (0..in_sync).map(BrokerId).collect(),
         hand_over: None,

@@ -8,8 +8,8 @@ use odradek_model::{
     TieredObjects, TieredPhase, TransactionVersion,
 };
 use odradek_partition::{
-    Acks, DeleteOutcome, HeadState, Isolation, Leadership, LeadershipError, OffsetSpec, PartitionEffect, ReadError,
-    ReadOutcome, RestoreStep, TieredRestart, WaitToken,
+    Acks, DeleteOutcome, HeadState, Isolation, LeaderInput, Leadership, LeadershipError, OffsetSpec, PartitionEffect,
+    ReadError, ReadOutcome, RestoreStep, TieredRestart, WaitToken,
 };
 use odradek_records::{BatchBuilder, BatchOptions, TransactionMarker, ValidatedBatch};
 use proptest::prelude::*;
@@ -311,6 +311,24 @@ fn an_elected_replica_below_the_tiered_end_restarts_there_and_ends_the_open_tran
 }
 
 #[test]
+fn a_mirror_that_restarts_at_the_tiered_end_leaves_the_markers_to_its_source() {
+    let mut test = Tiered::new(1);
+    test.follow(2);
+    test.append(first_batch(100, true));
+    let (producer, version) = (ProducerIdAndEpoch { id: 100, epoch: 0 }, TransactionVersion::V1);
+    test.append(BatchBuilder::marker(
+        TransactionMarker { producer, coordinator_epoch: 0, is_commit: true, version },
+        NOW,
+    ));
+    test.upload(2);
+    test.replicas.input = LeaderInput::Mirror;
+    test.elect(1);
+    test.restore(1);
+    let view = test.replicas.on(1).view(Some(1)).expect("leads");
+    assert_eq!((view.log_end_offset(), view.last_stable_offset()), (2, 1));
+}
+
+#[test]
 fn an_elected_replica_below_the_log_start_needs_no_object() {
     let mut test = Tiered::new(10);
     test.state.log_start = LogStart(8);
@@ -326,8 +344,15 @@ fn only_a_replica_that_may_lead_stores_its_epoch_in_advance() {
     test.upload(7);
     for (broker, may_lead) in [(0, true), (1, false)] {
         let (replicas, in_sync) = (vec![id(0), id(1)], vec![id(broker)]);
-        let leadership =
-            Leadership { leader_epoch: 1, partition_epoch: 1, unclean_epoch: 1, replicas, in_sync, hand_over: None };
+        let leadership = Leadership {
+            leader_epoch: 1,
+            partition_epoch: 1,
+            unclean_epoch: 1,
+            input: LeaderInput::Producers,
+            replicas,
+            in_sync,
+            hand_over: None,
+        };
         assert_eq!(test.replicas.on(broker).start_storing_epoch(&leadership).is_some(), may_lead);
     }
 }

@@ -124,6 +124,7 @@ fn a_replica_is_updated_for_its_own_changes_and_for_settings() {
         partition_epoch: 1,
         is_fully_replicated: true,
         unclean_epoch: 1,
+        input: LeaderInput::Producers,
     };
     assert_eq!(first.role_change(), RoleChange::Follower(following));
     let shrunk = changed(&before, [PartitionRecord { isr: vec![1, 2], ..partition(7, 0, &[1, 2, 3], 2, 1) }.into()]);

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use odradek_disk::{Disk, SimulatedDisk};
 use odradek_log::{PartitionOffsets, RECOVERY_POINT_CHECKPOINT, write_offset_checkpoint};
 use odradek_model::{MonotonicTime, TopicName, TopicPartition, TopicSettings};
-use odradek_partition::{Acks, Leadership};
+use odradek_partition::{Acks, LeaderInput, Leadership};
 use odradek_platform::health::Health;
 use odradek_records::{BatchBuilder, BatchOptions};
 use odradek_replication_tasks::folder::ReplicaFolder;
@@ -34,6 +34,7 @@ fn bytes_move_within_one_log() {
         leader_epoch: 0,
         partition_epoch: 0,
         unclean_epoch: 0,
+        input: LeaderInput::Producers,
         replicas: vec![odradek_model::BrokerId(0)],
         in_sync: vec![odradek_model::BrokerId(0)],
         hand_over: None,

@@ -12,7 +12,7 @@ use odradek_harness::{TIMEOUT, wait_until_async};
 use odradek_metadata::records::{PartitionRecord, TopicRecord};
 use odradek_metadata::{AlterReassignments, BrokerState, ControllerCommand, Reassignment, Record};
 use odradek_model::{BrokerId, MonotonicTime, TopicId, TopicIdPartition};
-use odradek_partition::{Followership, RoleChange};
+use odradek_partition::{Followership, LeaderInput, RoleChange};
 use odradek_records::BatchOptions;
 use odradek_replication::{ChangeList, Watcher};
 use odradek_wire::messages::{
@@ -135,6 +135,7 @@ async fn a_former_leader_names_the_new_leader_at_once() {
         partition_epoch,
         is_fully_replicated: false,
         unclean_epoch: leader_epoch,
+        input: LeaderInput::Producers,
     };
     // The state just before a new image is published.
     replica.change_role(RoleChange::Follower(following), &replica.settings()).expect("it follows");

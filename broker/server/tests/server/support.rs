@@ -25,7 +25,7 @@ use odradek_model::{Account, BrokerId, ClusterId, MonotonicTime, TopicId, TopicN
 use odradek_net::budget::Budget;
 use odradek_net::{ConnectionContext, RequestOutcome, ResponsePart, Service, StartedRequest};
 use odradek_objects::MemoryStore;
-use odradek_partition::{Leadership, LocalBroker};
+use odradek_partition::{LeaderInput, Leadership, LocalBroker};
 use odradek_peers::{Peers, controller};
 use odradek_platform::clock::{Clock, Random};
 use odradek_platform::disk_threads::DiskThreads;
@@ -167,6 +167,7 @@ impl Folder {
             leader_epoch: 3,
             partition_epoch: 0,
             unclean_epoch: 0,
+            input: LeaderInput::Producers,
             replicas: this.clone(),
             in_sync: this,
             hand_over: None,

@@ -10,7 +10,7 @@ use odradek_model::{
     BrokerId, MonotonicTime, NamedPartition, TopicDefaults, TopicIdPartition, TopicOverrides, TopicPartition,
     TopicSettings,
 };
-use odradek_partition::{Followership, Leadership, LocalBroker, Partition, PartitionSettings};
+use odradek_partition::{Followership, LeaderInput, Leadership, LocalBroker, Partition, PartitionSettings};
 use std::path::Path;
 use std::sync::Arc;
 
@@ -94,7 +94,15 @@ fn update_replica(
         Some(leader) if leader == broker => {
             let (replicas, in_sync) = (image.replicas.clone(), image.isr.clone());
             replica.become_leader(
-                Leadership { leader_epoch, partition_epoch, unclean_epoch: 0, replicas, in_sync, hand_over: None },
+                Leadership {
+                    leader_epoch,
+                    partition_epoch,
+                    unclean_epoch: 0,
+                    input: LeaderInput::Producers,
+                    replicas,
+                    in_sync,
+                    hand_over: None,
+                },
                 now,
             )?;
             ensure!(replica.leader_epoch() == leader_epoch, "the leader has the epoch of the image");
@@ -108,6 +116,7 @@ fn update_replica(
                     partition_epoch,
                     is_fully_replicated: false,
                     unclean_epoch: leader_epoch,
+                    input: LeaderInput::Producers,
                 },
                 now,
             );

@@ -3,7 +3,9 @@
 
 use std::path::Path;
 
-use odradek_log::{AppendError, CleanerOptions, CompactionSettings, Log, LogError, LogSettings, ReadError};
+use odradek_log::{
+    AppendError, CleanerOptions, CompactionSettings, CountedGaps, Log, LogError, LogSettings, ReadError,
+};
 use odradek_model::Offset;
 use odradek_records::{BatchBuilder, BatchOptions};
 
@@ -246,7 +248,7 @@ fn a_clearing_record_outlives_compaction_and_ends_open_transactions() {
     let record = [(Some(b"a".to_vec()), Some(b"value".to_vec()))];
     let first_batch = || batch(BatchOptions::transactional(7, 0, 0), NOW_MS, &record);
     log.append(first_batch(), 0, NOW_MS).expect("appended");
-    log.append_copied(&BatchBuilder::clearing_record(1, 0), 0, NOW_MS).expect("appended");
+    log.append_copied(&BatchBuilder::clearing_record(1, 0), 0, CountedGaps::All, NOW_MS).expect("appended");
     let stable = [1, 2].map(|high_watermark| log.unstable_transactions().last_stable_offset(high_watermark));
     assert_eq!(stable, [0, 2], "the transaction is unstable until the clearing record is committed");
     log.forget_committed_transactions(2);
@@ -257,7 +259,7 @@ fn a_clearing_record_outlives_compaction_and_ends_open_transactions() {
     let (_disk, mut copy) = new_log(compacted());
     while copy.log_end_offset() < log.log_end_offset() {
         let slice = log.reader().read(copy.log_end_offset(), 900, Offset::MAX, true).expect("readable");
-        copy.append_copied(&slice.bytes, 0, NOW_MS).expect("appended");
+        copy.append_copied(&slice.bytes, 0, CountedGaps::All, NOW_MS).expect("appended");
     }
     for log in [&mut log, &mut copy] {
         assert_eq!(log.producers().count(), 0);

@@ -66,7 +66,7 @@ impl Cluster {
             };
             (waits(pending), response.map(waits)).hash(&mut hasher);
         }
-        (&self.isr_changes, &self.isr_outcomes).hash(&mut hasher);
+        (&self.isr_changes, &self.isr_outcomes, &self.source_responses).hash(&mut hasher);
         (self.now, self.budget, &self.committed, &self.producers).hash(&mut hasher);
         hasher.finish()
     }

@@ -9,7 +9,8 @@ use odradek_disk::{Disk, Outage, SimulatedDisk};
 use odradek_log::{CleaningState, CleaningStep, CompactionSettings, Log, LogSettings};
 use odradek_model::{LeaderEpoch, ProducerIdAndEpoch, Timestamp, TransactionVersion};
 use odradek_partition::{
-    Acks, AppendError, FollowerFetch, FollowerFetchOutcome, Followership, Leadership, ProducerSoftware, WaitToken,
+    Acks, AppendError, FollowerFetch, FollowerFetchOutcome, Followership, LeaderInput, Leadership, ProducerSoftware,
+    WaitToken,
 };
 use odradek_records::{BatchBuilder, BatchOptions, Batches, TransactionMarker};
 
@@ -43,6 +44,7 @@ fn with_removed_tombstone() -> Replicas {
         leader_epoch: 2,
         partition_epoch: 2,
         unclean_epoch: 0,
+        input: LeaderInput::Producers,
         replicas: both.clone(),
         in_sync: both,
         hand_over: None,
@@ -163,6 +165,7 @@ fn a_tombstone_stays_on_all_replicas_while_one_is_away_and_then_goes_without_fur
         partition_epoch: 3,
         is_fully_replicated: true,
         unclean_epoch: 1,
+        input: LeaderInput::Producers,
     };
     let now = replicas.now;
     replicas.on(1).become_follower(following, now);

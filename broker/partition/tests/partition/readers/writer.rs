@@ -12,7 +12,7 @@ use odradek_log::{
 };
 use odradek_model::{BrokerId, LeaderEpoch, MonotonicTime, Offset, ProducerIdAndEpoch, TransactionVersion};
 use odradek_partition::{
-    FollowerStep, Followership, LeaderFetchResponse, LeaderOffsets, LocalBroker, MaintenanceJob, Partition,
+    FollowerStep, Followership, LeaderFetchResponse, LeaderInput, LeaderOffsets, LocalBroker, MaintenanceJob, Partition,
 };
 use odradek_records::{BatchBuilder, BatchOptions, TransactionMarker};
 
@@ -106,6 +106,7 @@ impl Writer {
             partition_epoch: self.epoch,
             is_fully_replicated: true,
             unclean_epoch: i32::MAX,
+            input: LeaderInput::Producers,
         };
         lock(&self.shared).partition.become_follower(following, MonotonicTime(0));
     }
