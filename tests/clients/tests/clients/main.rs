@@ -8,6 +8,7 @@ mod compaction;
 mod console;
 mod consumer_groups;
 mod ecosystem;
+mod empty_batches;
 mod exactly_once;
 mod failover;
 mod files;
