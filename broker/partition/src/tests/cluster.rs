@@ -498,7 +498,7 @@ impl Cluster {
             Action::CompleteWrite(id) => self.complete_write(id),
             Action::FailWrite(id) => {
                 self.budget.slow_writes -= 1;
-                self.broker(id).log.contents().next_write_fails = true;
+                self.broker_mut(id).log.contents().next_write_fails = true;
                 self.complete_write(id);
                 // A mirror's job may have failed before it reached the log.
                 self.broker(id).log.contents().next_write_fails = false;
