@@ -227,7 +227,7 @@ impl Lake {
             content.deleted.extend(parent.content.ids.difference(&content.ids));
         }
         let position = snapshot.summary.get("odradek.capture.position").cloned();
-        Some(Version { position, keys, files, delete_files, deletes, content })
+        Some(Version { keys, files, delete_files, deletes, content, position })
     }
 }
 
