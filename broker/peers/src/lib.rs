@@ -108,6 +108,10 @@ pub enum PeerLane {
     TieredCommits,
     /// Requests of followers for the state with which they restart a tiered log.
     TieredState,
+    /// Questions of a mirror's planner to leaders.
+    MirrorProgress,
+    /// Offsets that a mirror's planner gives to group coordinators.
+    MirroredOffsets,
 }
 
 impl PeerLane {
@@ -135,6 +139,8 @@ impl PeerLane {
             | Self::ShareQuestions
             | Self::DeadLetters
             | Self::TieredCommits
+            | Self::MirrorProgress
+            | Self::MirroredOffsets
             | Self::Forwarding(_) => frame::MAX_REQUEST_SIZE,
         }
     }

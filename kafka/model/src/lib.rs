@@ -14,6 +14,7 @@ mod coordinator_kind;
 mod end_recovery;
 mod format;
 mod identity;
+mod mirror;
 mod offset_reset;
 mod operator_settings;
 mod planted;
@@ -45,6 +46,10 @@ pub use format::{FORMAT_VERSION, OtherFormat, check_format};
 pub use identity::{
     BrokerId, ClusterId, ClusterIdError, DirectoryId, NamedPartition, TopicId, TopicIdPartition, TopicPartition,
 };
+pub use mirror::{
+    InvalidMirror, MAX_MIRROR_NAMES, MAX_MIRRORS, MIRROR_SOURCE_SETTING, MirrorId, MirrorSource, MirrorSpec,
+    NamePatterns, SourceAuthentication, check_mirror_name, mirror_account,
+};
 pub use offset_reset::OffsetReset;
 pub use operator_settings::{LOG_LEVEL, OPERATOR_RESOURCE, UPLOADS_PAUSED, operator_setting};
 pub use planted::Planted;
@@ -63,8 +68,8 @@ pub use tiered::{
 pub use time::MonotonicTime;
 pub use topic_name::{MAX_TOPIC_NAME_LENGTH, METADATA_TOPIC, TopicName, TopicNameError};
 pub use topic_settings::{
-    BrokerSynonym, CleanupPolicy, LEADER_RACK, PINNED, SettingDescription, SettingError, StoredCompression,
-    TieringSettings, TimestampType, TopicDefaults, TopicOverrides, TopicSettings,
+    BrokerSynonym, CleanupPolicy, LEADER_RACK, MirrorPhase, PINNED, SettingDescription, SettingError,
+    StoredCompression, TieringSettings, TimestampType, TopicDefaults, TopicOverrides, TopicSettings,
 };
 
 /// Offset of a record in a partition, starting at 0.

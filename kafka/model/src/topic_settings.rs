@@ -114,6 +114,36 @@ pub struct TopicSettings {
     pub validates_value_schema: bool,
     /// `remote.*` and `local.retention.*`: tiered storage.
     pub tiering: TieringSettings,
+    /// What a mirror is doing with the topic. It is not a setting of Kafka: brokers derive it from the metadata.
+    pub mirror_phase: MirrorPhase,
+}
+
+/// The part of a mirrored topic's state that its replicas need. The topic is read-only in every phase but the first.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum MirrorPhase {
+    /// No mirror copies the topic, or it has ended.
+    Writable,
+    /// A mirror checks whether it can continue the topic. The topic becomes writable again if the check fails, so its producers
+    /// and transactions still count.
+    CheckingLocal,
+    /// After a restore, the mirror checks whether the source still has the same records.
+    CheckingRestored,
+    /// The leaders copy the source's records.
+    Copying,
+    /// The leaders copy the last records, and the topic is about to become writable.
+    Promoting,
+}
+
+impl MirrorPhase {
+    /// Whether clients must not change the topic's records.
+    pub fn is_read_only(self) -> bool {
+        self != Self::Writable
+    }
+
+    /// Whether the producers in the log belong to the source. This cluster then has no transaction in the topic.
+    pub fn has_source_producers(self) -> bool {
+        !matches!(self, Self::Writable | Self::CheckingLocal)
+    }
 }
 
 /// Defaults of topic settings that the configuration of the brokers determines (`log.*` and others).
@@ -225,6 +255,7 @@ impl Default for TopicSettings {
             validates_key_schema: false,
             validates_value_schema: false,
             tiering: TieringSettings::default(),
+            mirror_phase: MirrorPhase::Writable,
         }
     }
 }

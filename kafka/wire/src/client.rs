@@ -248,6 +248,22 @@ impl Connection {
         self.call_within(request, version, limit, progress_bytes, max_response_size).await
     }
 
+    /// Sends the frame of a request that the caller has encoded, and returns the frame of the response. Both lack their sizes.
+    /// The call does not time out while a large response is arriving. The caller checks the correlation id.
+    ///
+    /// # Errors
+    /// Fails if the connection is closed or breaks, the timeout expires, or the response is too large.
+    pub async fn call_frame(
+        &mut self,
+        request: Bytes,
+        limit: Duration,
+        max_response_size: usize,
+    ) -> Result<Bytes, ClientError> {
+        let size = i32::try_from(request.len()).map_err(|_| io::Error::from(io::ErrorKind::InvalidInput))?;
+        let segments = vec![Bytes::copy_from_slice(&size.to_be_bytes()), request];
+        self.exchange("the request", segments, limit, Some(FETCH_PROGRESS_BYTES), max_response_size).await
+    }
+
     async fn call_within<R: PeerRequest>(
         &mut self,
         request: &R,

@@ -12,5 +12,7 @@ protocol_enum! {
         /// A subscription to metrics of clients (KIP-714).
         ClientMetrics = 16,
         Group = 32,
+        /// Only for Odradek: a mirror (docs/protocol/mirrors.md). Kafka's types are powers of two, so it will not take this number.
+        Mirror = 101,
     }
 }

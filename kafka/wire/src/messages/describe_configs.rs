@@ -54,6 +54,9 @@ pub struct DescribeConfigsResult {
     pub resource_name: Text,
     /// The settings.
     pub configs: Vec<DescribeConfigsResourceResult>,
+    /// Only from Odradek, for the resource type `Mirror`: the named mirror, or all of them if the name is empty.
+    #[wire(versions = "4+", tag = 10000, tagged = "4+", ignorable)]
+    pub mirrors: Vec<super::MirrorDescription>,
 }
 
 /// One setting.

@@ -59,6 +59,9 @@ pub struct IncrementalAlterConfigsResponse {
     pub throttle_time_ms: i32,
     /// Resources.
     pub responses: Vec<AlterConfigsResourceResponse>,
+    /// Only from Odradek, if the creation of a mirror is only validated: what that mirror would copy.
+    #[wire(versions = "1+", tag = 10000, tagged = "1+", ignorable)]
+    pub mirrors: Vec<super::MirrorDescription>,
 }
 
 /// Result for one resource.

@@ -11,6 +11,7 @@
 mod config_resource_type;
 mod endpoints;
 mod load_report;
+mod mirror_description;
 mod protocol_enum;
 
 use crate::decode::{DecodeError, Decoder};
@@ -23,6 +24,7 @@ pub use load_report::{
     CausedLoad, CurrentTraffic, LoadAverages, LoadReport, MovedPartition, PartitionLoadReport, TopicLoadReport,
     TrafficRates,
 };
+pub use mirror_description::{MirrorDescription, MirrorProblem, MirroredGroupDescription, MirroredTopicDescription};
 
 /// A request, with its key and response type.
 pub trait Request: Message {

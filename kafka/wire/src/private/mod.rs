@@ -22,10 +22,13 @@ mod cluster_status;
 mod confirm_leadership;
 mod consumer_lag;
 mod controller_response_header;
+mod copy_offsets;
+mod describe_mirror;
 mod envelope;
 mod find_transactions;
 mod header;
 mod may_stop;
+mod mirror_progress;
 mod peer_auth;
 mod peer_request;
 mod quorum;
@@ -43,10 +46,13 @@ pub use cluster_status::*;
 pub use confirm_leadership::*;
 pub use consumer_lag::*;
 pub use controller_response_header::ControllerResponseHeader;
+pub use copy_offsets::*;
+pub use describe_mirror::*;
 pub use envelope::*;
 pub use find_transactions::*;
 pub use header::PrivateHeader;
 pub use may_stop::*;
+pub use mirror_progress::*;
 pub use peer_auth::*;
 pub use peer_request::PeerRequest;
 pub use quorum::*;
@@ -161,6 +167,9 @@ private_apis! {
     AlterTiered = 10_015, AlterTieredRequest, AlterTieredResponse;
     ReadTieredState = 10_016, ReadTieredStateRequest, ReadTieredStateResponse;
     BackupStep = 10_017, BackupStepRequest, BackupStepResponse;
+    MirrorProgress = 10_018, MirrorProgressRequest, MirrorProgressResponse;
+    DescribeMirror = 10_019, DescribeMirrorRequest, DescribeMirrorResponse;
+    CopyOffsets = 10_020, CopyOffsetsRequest, CopyOffsetsResponse;
 }
 
 impl PrivateApiKey {

@@ -272,6 +272,9 @@ fn private_keys_are_fixed_and_never_advertised() {
         (10_015, "AlterTiered"),
         (10_016, "ReadTieredState"),
         (10_017, "BackupStep"),
+        (10_018, "MirrorProgress"),
+        (10_019, "DescribeMirror"),
+        (10_020, "CopyOffsets"),
     ];
     assert_eq!(keys, expected);
     assert!(api_versions::response(|_| true).api_keys.iter().all(|api| api.api_key < FIRST_PRIVATE_KEY));
