@@ -15,7 +15,7 @@ use crate::batch::{Batch, Batches};
 use crate::builder::{BatchBuilder, BatchOptions};
 use crate::codec::MAX_DECOMPRESSED_BYTES;
 use crate::control::ControlRecord;
-use crate::header::{BatchError, HEADER_BYTES, MAGIC_AT, assign};
+use crate::header::{BatchError, BatchHeader, HEADER_BYTES, MAGIC_AT, assign, increment_sequence};
 
 /// The most offsets of one empty batch. The offsets within a segment have 31 bits, and clients add them up in 32 bits.
 const MAX_FILLER_OFFSETS: Offset = 1 << 30;
@@ -104,9 +104,7 @@ impl MirroredBatches {
                 Err(_) => break,
             };
             let base_offset = batch.header.base_offset;
-            for first in (next..base_offset).step_by(MAX_FILLER_OFFSETS as usize) {
-                bytes.extend(empty_batch(first, (base_offset - first).min(MAX_FILLER_OFFSETS), leader_epoch));
-            }
+            fill(&mut bytes, next..base_offset, leader_epoch);
             let position = bytes.len();
             bytes.extend_from_slice(batch.bytes);
             assign(&mut bytes[position..], base_offset, leader_epoch, None);
@@ -117,6 +115,73 @@ impl MirroredBatches {
             }
         }
         Ok((next > log_end).then(|| Self { bytes: bytes.into(), offsets: log_end..next, leader_epoch }))
+    }
+
+    /// Moves a log's end up to the source's `log_start`, with empty batches and a clearing record at the last offset. The clearing
+    /// record is needed because the skipped offsets may have contained markers.
+    ///
+    /// # Errors
+    /// Fails if more than 2^42 offsets would be skipped.
+    ///
+    /// # Panics
+    /// If `log_start` is not above `log_end`.
+    pub fn skipping(log_end: Offset, log_start: Offset, leader_epoch: LeaderEpoch) -> Result<Self, SourceBatchError> {
+        assert!(log_start > log_end, "there is nothing to skip");
+        if log_start - log_end > MAX_GAP {
+            return Err(SourceBatchError::Gap { offset: log_start });
+        }
+        let mut bytes = Vec::new();
+        fill(&mut bytes, log_end..log_start - 1, leader_epoch);
+        bytes.extend_from_slice(&BatchBuilder::clearing_record(log_start - 1, leader_epoch));
+        Ok(Self { bytes: bytes.into(), offsets: log_end..log_start, leader_epoch })
+    }
+
+    /// The part of a source's batch from `first` on, for a log that begins within that batch. DeleteRecords can leave such a batch,
+    /// and a log can only append a batch that begins at its end. The records keep their offsets, timestamps and sequence numbers.
+    ///
+    /// # Errors
+    /// Fails if the batch is invalid.
+    ///
+    /// # Panics
+    /// If `first` is not an offset of the batch, or is its base offset.
+    pub fn trimmed(
+        batch: &Batch<'_>,
+        first: Offset,
+        high_watermark: Offset,
+        leader_epoch: LeaderEpoch,
+    ) -> Result<Self, SourceBatchError> {
+        let header = &batch.header;
+        assert!(header.base_offset < first && first < header.next_offset(), "the batch does not contain the offset");
+        check_offsets(batch, header.base_offset, high_watermark)?;
+        check_contents(batch)?;
+        let dropped = (first - header.base_offset) as i32;
+        let has_sequence = header.base_sequence != NO_SEQUENCE;
+        let mut builder = BatchBuilder::new(BatchOptions {
+            compression: header.compression()?,
+            timestamp_type: header.timestamp_type(),
+            base_offset: first,
+            partition_leader_epoch: leader_epoch,
+            producer_id: header.producer_id,
+            producer_epoch: header.producer_epoch,
+            base_sequence: if has_sequence { increment_sequence(header.base_sequence, dropped) } else { NO_SEQUENCE },
+            transactional: header.is_transactional(),
+            control: false,
+        });
+        let (records, mut end) = (batch.records()?, first);
+        for record in records.iter().flatten().filter(|record| record.offset_delta >= dropped) {
+            let headers: Vec<_> = record.headers.iter().collect();
+            let timestamp = header.record_timestamp(record.timestamp_delta);
+            builder.append_at(record.offset_delta - dropped, timestamp, record.key, record.value, &headers);
+            end = header.base_offset + Offset::from(record.offset_delta) + 1;
+        }
+        let mut bytes = if builder.is_empty() { Vec::new() } else { builder.build().to_vec() };
+        fill(&mut bytes, end..header.next_offset(), leader_epoch);
+        Ok(Self { bytes: bytes.into(), offsets: first..header.next_offset(), leader_epoch })
+    }
+
+    /// The headers of the batches, in their order.
+    pub fn headers(&self) -> impl Iterator<Item = BatchHeader> {
+        Batches::new(&self.bytes).map(|batch| batch.expect("the batches were validated").header)
     }
 
     /// The batches, concatenated.
@@ -184,6 +249,13 @@ fn check_contents(batch: &Batch<'_>) -> Result<usize, SourceBatchError> {
     Ok(records.size_bytes())
 }
 
+/// Appends empty batches for these offsets.
+fn fill(bytes: &mut Vec<u8>, offsets: Range<Offset>, leader_epoch: LeaderEpoch) {
+    for first in offsets.clone().step_by(MAX_FILLER_OFFSETS as usize) {
+        bytes.extend(empty_batch(first, (offsets.end - first).min(MAX_FILLER_OFFSETS), leader_epoch));
+    }
+}
+
 /// A batch with `count` offsets, and without a record, a producer or a timestamp.
 fn empty_batch(base_offset: Offset, count: Offset, partition_leader_epoch: LeaderEpoch) -> [u8; HEADER_BYTES] {
     let mut builder =
@@ -196,7 +268,7 @@ fn empty_batch(base_offset: Offset, count: Offset, partition_leader_epoch: Leade
 mod tests {
     use super::*;
     use crate::codec::Compression;
-    use crate::header::{BatchHeader, checksum_of_parts};
+    use crate::header::checksum_of_parts;
 
     const EPOCH: LeaderEpoch = 4;
 
@@ -266,6 +338,27 @@ mod tests {
         }
         let valid = [batch_with(control, &[0]), BatchBuilder::clearing_record(1, 90).to_vec()];
         assert_eq!(copy(&valid.concat(), 0).unwrap().unwrap().offsets(), 0..2);
+    }
+
+    #[test]
+    fn a_trimmed_batch_keeps_the_offsets_and_sequence_numbers_of_its_remaining_records() {
+        let bytes = batch(&[5, 6, 8, 9]);
+        let trimmed = MirroredBatches::trimmed(&Batch::parse(&bytes).unwrap(), 7, 10, EPOCH).unwrap();
+        let rest = Batch::parse(trimmed.bytes()).unwrap();
+        let deltas: Vec<_> = rest.records().unwrap().iter().map(|record| record.unwrap().offset_delta).collect();
+        assert_eq!((trimmed.offsets(), rest.header.base_sequence, deltas), (7..10, 2, vec![1, 2]));
+        assert_eq!(copy(trimmed.bytes(), 7), Ok(Some(trimmed)));
+    }
+
+    #[test]
+    fn skipped_offsets_end_with_a_clearing_record() {
+        for log_start in [4, 5, 1 << 32] {
+            let skipped = MirroredBatches::skipping(3, log_start, EPOCH).unwrap();
+            let last = skipped.headers().last().unwrap();
+            assert!(last.is_control() && last.next_offset() == log_start);
+            assert_eq!(copy(skipped.bytes(), 3), Ok(Some(skipped)));
+        }
+        assert!(MirroredBatches::skipping(0, Offset::MAX, EPOCH).is_err());
     }
 
     #[test]
