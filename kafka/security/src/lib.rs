@@ -9,11 +9,13 @@ pub mod acl;
 mod certificate;
 mod cidr;
 pub mod jks;
+pub mod mirror_request;
 pub mod planted;
 pub mod principal_mapping;
 pub mod quota;
 pub mod sasl;
 pub mod service_account;
+pub mod source_credentials;
 
 pub use certificate::normalized::NormalizedCertificate;
 pub use certificate::{Certificate, InvalidCertificate};

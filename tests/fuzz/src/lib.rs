@@ -17,6 +17,7 @@ pub mod log_files;
 pub mod manifests;
 pub mod message_sets;
 pub mod metadata_log;
+pub mod mirror_requests;
 pub mod proxy_state;
 pub mod proxy_writes;
 pub mod replica_ids;
@@ -36,7 +37,7 @@ use arbitrary::Unstructured;
 pub type Target = fn(&mut Unstructured<'_>) -> arbitrary::Result<()>;
 
 /// The targets, by the names of their programs and of their folders in `tests/fuzz/corpus`.
-pub const TARGETS: [(&str, Target); 20] = [
+pub const TARGETS: [(&str, Target); 21] = [
     ("batches", batches::check),
     ("client_metrics", client_metrics::check),
     ("frames", frames::check),
@@ -45,6 +46,7 @@ pub const TARGETS: [(&str, Target); 20] = [
     ("manifests", manifests::check),
     ("message_sets", message_sets::check),
     ("metadata_log", metadata_log::check),
+    ("mirror_requests", mirror_requests::check),
     ("proxy_state", proxy_state::check),
     ("proxy_writes", proxy_writes::check),
     ("replica_ids", replica_ids::check),
