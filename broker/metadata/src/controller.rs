@@ -14,10 +14,12 @@
 mod account_usage;
 mod acls;
 mod active;
+mod advance_mirror;
 mod allocate_producer_ids;
 mod alter_backup;
 mod alter_bucket;
 mod alter_client_quotas;
+mod alter_mirror;
 mod alter_partition;
 mod alter_scram_credentials;
 mod alter_settings;
@@ -43,6 +45,7 @@ mod maintenance;
 mod manual_assignment;
 mod may_stop;
 mod min_isr;
+mod mirror_states;
 mod partition_change;
 mod partition_health;
 mod partition_updates;
@@ -66,12 +69,14 @@ use std::sync::Arc;
 
 pub use acls::{AclError, CreateAcls, DeleteAcls};
 pub use active::{ActiveController, ControllerEffect, ControllerEvent, CorrelationId, MAX_PENDING_REPLIES};
+pub use advance_mirror::{AdvanceMirror, COPIED_SETTINGS, MirrorStep};
 pub use allocate_producer_ids::{
     AllocateProducerIds, AllocateProducerIdsError, PRODUCER_ID_BLOCK_SIZE, ProducerIdBlock,
 };
 pub use alter_backup::{AlterBackup, DownloadedPartition, MAX_DOWNLOADED_PARTITIONS};
 pub use alter_bucket::{AdoptedPartition, AlterBucket, MAX_FORGOTTEN_TOPICS};
 pub use alter_client_quotas::{AlterClientQuotas, AlterClientQuotasError};
+pub use alter_mirror::{AlterMirror, AlterMirrorError, MirrorChange};
 pub use alter_partition::{
     AlterPartition, AlterPartitionError, AlterPartitionRefusal, AlterPartitionReply, AlteredPartition,
     ProposedHandOver, ProposedPartition, ProposedReplica,
@@ -85,6 +90,7 @@ pub use broker_loads::PlacementLoads;
 pub use broker_state::{BrokerState, BrokerStateError, ChangeBrokerState, UnregisterBroker};
 pub use capacity::{CapacityError, MAX_METADATA_BYTES};
 pub use cluster_restore::RestoreRecords;
+use create_partitions::Requester;
 pub use create_partitions::{CreatePartitions, CreatePartitionsError, NewPartitions};
 pub use create_topics::{CreateTopicError, CreateTopics, CreatedTopic, NewTopic, default_replication_factor};
 pub use delete_topics::{DeleteTopicError, DeleteTopics, DeletedTopic, TopicReference};
@@ -95,6 +101,7 @@ pub use heartbeat::{Heartbeat, HeartbeatLoad, LeaderlessLog, ReplicaLog, Replica
 pub use log_reports::leaderless_logs;
 pub use may_stop::{AffectedPartition, AffectedPartitions, MayStop, StopReason, StopVerdict, may_stop};
 pub use min_isr::{default_min_isr, default_min_isr_for_replicas, effective_min_isr};
+pub use mirror_states::MAX_MIRRORED_PARTITIONS;
 use odradek_model::{Account, BrokerEpoch, BrokerId, ClusterId, Timestamp, TopicDefaults, TopicOverrides};
 use odradek_security::acl::Acl;
 pub use partition_health::PartitionHealth;
@@ -188,6 +195,10 @@ pub enum ControllerCommand {
     AlterBucket(AlterBucket),
     /// Switches or resets backups, releases deleted topics, or advances a restore.
     AlterBackup(AlterBackup),
+    /// Creates, changes or deletes a mirror, or ends the mirroring of topics.
+    AlterMirror(AlterMirror),
+    /// Takes the steps that a mirror's planner has found necessary.
+    AdvanceMirror(AdvanceMirror),
     /// Runs preferred or unclean leader elections.
     ElectLeaders(ElectLeaders),
     /// Adds partitions to topics.
@@ -268,6 +279,10 @@ pub enum ControllerReply {
     AlterBucket(Result<(), &'static str>),
     /// Whether the command has to be repeated, or why it was rejected.
     AlterBackup(Result<CommandProgress, String>),
+    /// Whether the command has to be repeated, or why it was rejected.
+    AlterMirror(Result<CommandProgress, AlterMirrorError>),
+    /// Per step in the order of the command.
+    AdvanceMirror(Vec<Result<(), String>>),
     /// Per partition, by topic name and index.
     ElectLeaders(Vec<((String, i32), Result<(), ElectLeadersError>)>),
     /// Per topic name, duplicates once.
@@ -360,11 +375,18 @@ fn decide_for(
         ControllerCommand::AlterBackup(command) => {
             alter_backup::decide(image, settings, command, now_ms).map(ControllerReply::AlterBackup)
         }
+        ControllerCommand::AlterMirror(command) => {
+            alter_mirror::decide(image, settings, command).map(ControllerReply::AlterMirror)
+        }
+        ControllerCommand::AdvanceMirror(command) => {
+            advance_mirror::decide(image, settings, command, now_ms).map(ControllerReply::AdvanceMirror)
+        }
         ControllerCommand::ElectLeaders(command) => {
             elect_leaders::decide(image, settings, None, command).map(ControllerReply::ElectLeaders)
         }
         ControllerCommand::CreatePartitions(command) => {
-            create_partitions::decide(image, settings, account, command).map(ControllerReply::CreatePartitions)
+            create_partitions::decide(image, settings, account, Requester::Client, command)
+                .map(ControllerReply::CreatePartitions)
         }
         ControllerCommand::AlterSettings(command) => {
             alter_settings::decide(image, configured, account, command).map(ControllerReply::AlterSettings)

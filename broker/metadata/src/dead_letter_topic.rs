@@ -20,8 +20,8 @@ pub const DEAD_LETTER_AUTHORS: [&str; 2] = ["errors.deadletterqueue.author", "er
 /// The topic, if it may take dead letters. `configured` is the broker's configuration.
 ///
 /// # Errors
-/// Returns a message that says what to change if the name is not allowed, the topic does not exist, or the topic is not
-/// configured to accept dead letters.
+/// Returns a message that says what to change if the name is not allowed, or if the topic does not exist, is mirrored,
+/// or is not configured to accept dead letters.
 pub fn dead_letter_topic<'a>(
     image: &'a Image,
     configured: &BTreeMap<String, String>,
@@ -30,6 +30,9 @@ pub fn dead_letter_topic<'a>(
     check_name(configured, name)?;
     let is_true = |value: &String| value.trim().eq_ignore_ascii_case("true");
     match image.topic(name) {
+        Some(topic) if topic.is_mirrored() => Err(format!(
+            "dead letter topic {name} is read-only while a mirror copies it; promote it, or choose another"
+        )),
         Some(topic) if topic.overrides.get(ACCEPTS_DEAD_LETTERS).is_some_and(is_true) => Ok(topic),
         Some(_) => Err(format!("dead letter topic {name} needs the setting {ACCEPTS_DEAD_LETTERS}=true")),
         None => Err(format!("dead letter topic {name} does not exist; create it with {ACCEPTS_DEAD_LETTERS}=true")),

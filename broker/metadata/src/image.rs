@@ -13,6 +13,8 @@ mod file_defaults;
 mod group_settings;
 mod indexes;
 mod kept_topic;
+mod mirrored_topic;
+mod mirrors;
 mod recent_changes;
 mod restores;
 mod scram_credentials;
@@ -36,6 +38,9 @@ use deleted_topics::DeletedTopics;
 pub(crate) use file_defaults::FILE_PREFIX;
 use indexes::Indexes;
 pub use kept_topic::{KeptTopic, OriginalTopic};
+pub use mirrored_topic::{MirrorCheck, MirrorEnd, MirrorState, MirroredTopic};
+pub use mirrors::MirrorImage;
+use mirrors::Mirrors;
 use odradek_model::{
     Account, BrokerEpoch, BrokerId, BucketState, ClusterId, ControllerEpoch, DirectoryId, LEADER_RACK, LeaderEpoch,
     LogPosition, Offset, PINNED, PartitionEpoch, ProducerId, TopicDefaults, TopicId, TopicIdPartition, TopicName,
@@ -281,8 +286,12 @@ pub struct TopicImage {
     pub id: TopicId,
     /// The partitions by index. Versions of the topic share the unchanged ones.
     pub partitions: VectorSync<Arc<PartitionImage>>,
-    /// The topic's own settings, as text.
+    /// The settings that override the brokers' defaults, as text: the topic's own ones, and those that a mirror has copied.
     pub overrides: Arc<TopicOverrides>,
+    /// See [`Self::own_overrides`]. It is present together with [`Self::mirror`].
+    own_overrides: Option<Arc<TopicOverrides>>,
+    /// What the latest mirror that took the topic has stored. The topic may be writable again ([`Self::is_mirrored`]).
+    pub mirror: Option<Arc<MirroredTopic>>,
     /// [`FLUSH_MESSAGES`] has been [`FLUSH_EACH`] since the topic was created. So no replica ever acknowledged a
     /// record before its fsync.
     pub always_flushed: bool,
@@ -388,6 +397,7 @@ pub struct Image {
     bucket: Arc<BucketImage>,
     cluster_restore: Option<Arc<ClusterRestore>>,
     topic_restore: Option<Arc<TopicRestore>>,
+    mirrors: Mirrors,
     /// See [`Self::size`].
     size: usize,
     indexes: Indexes,

@@ -29,17 +29,18 @@ pub mod setting_values;
 
 pub use broker_settings::{BrokerSettings, SettingsError};
 pub use controller::{
-    AclError, ActiveController, AdoptedPartition, AffectedPartition, AffectedPartitions, AllocateProducerIds,
-    AllocateProducerIdsError, AlterBackup, AlterBucket, AlterClientQuotas, AlterClientQuotasError, AlterPartition,
-    AlterPartitionError, AlterPartitionRefusal, AlterPartitionReply, AlterReassignments, AlterScramCredentials,
-    AlterScramCredentialsError, AlterSettings, AlterSettingsError, AlterTiered, AlteredPartition, BrokerSessions,
-    BrokerState, BrokerStateChange, BrokerStateError, BrokerStateReason, CapacityError, ChangeBrokerState,
-    CommandProgress, ControllerCommand, ControllerEffect, ControllerEvent, ControllerReply, ControllerSettings,
-    CorrelationId, CreateAcls, CreatePartitions, CreatePartitionsError, CreateTopicError, CreateTopics, CreatedTopic,
-    Decision, DeleteAcls, DeleteTopicError, DeleteTopics, DeletedTopic, DownloadedPartition, ElectLeaders,
-    ElectLeadersError, ElectionKind, EndHandOvers, Heartbeat, HeartbeatLoad, HeartbeatOutcome, HeartbeatReply,
-    LeaderlessLog, MAX_DOWNLOADED_PARTITIONS, MAX_FORGOTTEN_TOPICS, MAX_METADATA_BYTES, MAX_PARTITIONS_PER_REQUEST,
-    MAX_PENDING_REPLIES, MAX_TIERED_PROPOSALS, MayStop, MonotonicMs, NewPartitions, NewTopic, OngoingReassignment,
+    AclError, ActiveController, AdoptedPartition, AdvanceMirror, AffectedPartition, AffectedPartitions,
+    AllocateProducerIds, AllocateProducerIdsError, AlterBackup, AlterBucket, AlterClientQuotas, AlterClientQuotasError,
+    AlterMirror, AlterMirrorError, AlterPartition, AlterPartitionError, AlterPartitionRefusal, AlterPartitionReply,
+    AlterReassignments, AlterScramCredentials, AlterScramCredentialsError, AlterSettings, AlterSettingsError,
+    AlterTiered, AlteredPartition, BrokerSessions, BrokerState, BrokerStateChange, BrokerStateError, BrokerStateReason,
+    COPIED_SETTINGS, CapacityError, ChangeBrokerState, CommandProgress, ControllerCommand, ControllerEffect,
+    ControllerEvent, ControllerReply, ControllerSettings, CorrelationId, CreateAcls, CreatePartitions,
+    CreatePartitionsError, CreateTopicError, CreateTopics, CreatedTopic, Decision, DeleteAcls, DeleteTopicError,
+    DeleteTopics, DeletedTopic, DownloadedPartition, ElectLeaders, ElectLeadersError, ElectionKind, EndHandOvers,
+    Heartbeat, HeartbeatLoad, HeartbeatOutcome, HeartbeatReply, LeaderlessLog, MAX_DOWNLOADED_PARTITIONS,
+    MAX_FORGOTTEN_TOPICS, MAX_METADATA_BYTES, MAX_MIRRORED_PARTITIONS, MAX_PARTITIONS_PER_REQUEST, MAX_PENDING_REPLIES,
+    MAX_TIERED_PROPOSALS, MayStop, MirrorChange, MirrorStep, MonotonicMs, NewPartitions, NewTopic, OngoingReassignment,
     PRODUCER_ID_BLOCK_SIZE, PartitionHealth, PlacementLoads, PlantedBug, Probe, ProducerIdBlock, ProposedHandOver,
     ProposedPartition, ProposedReplica, Reassignment, ReassignmentError, RecoveredPartition, RegisterBroker,
     RegisterBrokerError, ReplicaLog, ReplicaLogEnd, ResourceChanges, RestoreRecords, SESSION_TIMEOUT_MS,
@@ -55,8 +56,9 @@ pub use feature::SUPPORTED_FEATURE_LEVEL;
 pub use image::{
     ApplyError, BrokerCapacity, BrokerImage, BrokerSettingsScope, BucketConflict, BucketImage, ClusterRestore,
     ConflictReason, ControllerImage, DeletedTieredTopic, Doubt, Endpoint, HandOver, Image, KeptTopic, LastKnownReplica,
-    MAX_RESTORE_MESSAGE_CHARS, MAX_RESTORE_MESSAGES, MAX_SNAPSHOT_NAMES, OriginalTopic, PartitionImage, PastMoment,
-    RestoreClient, RestoreOrigin, RestoreStage, ScramUsers, TopicImage, TopicRestore, apply, begin_restore,
+    MAX_RESTORE_MESSAGE_CHARS, MAX_RESTORE_MESSAGES, MAX_SNAPSHOT_NAMES, MirrorCheck, MirrorEnd, MirrorImage,
+    MirrorState, MirroredTopic, OriginalTopic, PartitionImage, PastMoment, RestoreClient, RestoreOrigin, RestoreStage,
+    ScramUsers, TopicImage, TopicRestore, apply, begin_restore,
 };
 pub use log::{
     ExpectedMetadata, MAX_BATCH_BYTES, MAX_VOTERS_BYTES, MetadataBatch, MetadataLog, MetadataLogError,

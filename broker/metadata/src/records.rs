@@ -18,6 +18,7 @@ mod controller_change;
 mod deleted_tiered_topic;
 mod feature_level;
 mod group_setting;
+mod mirror;
 mod partition;
 mod producer_ids;
 mod register_broker;
@@ -42,6 +43,7 @@ pub use controller_change::ControllerChangeRecord;
 pub use deleted_tiered_topic::{DeletedTieredTopicRecord, KeptTopicRecord};
 pub use feature_level::FeatureLevelRecord;
 pub use group_setting::GroupSettingRecord;
+pub use mirror::{MirrorRecord, MirrorSyncPointRecord, MirroredTopicRecord, RecheckMirrorsRecord, RemoveMirrorRecord};
 pub use partition::{DoubtedReplicaRecord, LastKnownReplicaRecord, PartitionRecord};
 pub use producer_ids::ProducerIdsRecord;
 use prost::Message;
@@ -152,6 +154,11 @@ kinds! {
     TieredCluster(TieredClusterRecord) = 27, fields [1, 2, 3, 4, 5, 6, 7, 8];
     ClusterRestore(ClusterRestoreRecord) = 28, fields [1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 15];
     TopicRestore(TopicRestoreRecord) = 29, fields [1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13];
+    Mirror(MirrorRecord) = 30, fields [1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17];
+    RemoveMirror(RemoveMirrorRecord) = 31, fields [1];
+    MirroredTopic(MirroredTopicRecord) = 32, fields [1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14];
+    MirrorSyncPoint(MirrorSyncPointRecord) = 33, fields [1, 2, 3];
+    RecheckMirrors(RecheckMirrorsRecord) = 34, fields [1];
 }
 
 /// One record, with the fields that this version does not know.

@@ -8,7 +8,7 @@ use odradek_model::{
     TopicSettings, UnusedSetting, dynamic_broker_setting,
 };
 
-use crate::{BrokerSettings, BrokerSettingsScope, Image};
+use crate::{BrokerSettings, BrokerSettingsScope, Image, TopicImage};
 
 /// The source of a value.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -149,6 +149,27 @@ impl<'a> BrokerLayers<'a> {
             })
         };
         SettingValue { value: Some(own.or_else(of_brokers).unwrap_or_else(|| default.to_owned())), synonyms }
+    }
+
+    /// The setting of an existing topic. A value that a mirror has copied is reported as a default, because tools that
+    /// manage topics delete all of a topic's own settings that they do not know.
+    pub fn setting_of_topic(
+        &self,
+        setting: &'static SettingDescription,
+        topic: &TopicImage,
+        default: &str,
+    ) -> SettingValue {
+        let mut value = self.topic_setting(setting, topic.own_overrides(), default);
+        if let Some(copied) = topic.mirror.as_ref().and_then(|mirror| mirror.applied_settings().get(setting.name)) {
+            let copied = setting.normalize(copied).unwrap_or_else(|_| copied.clone());
+            let is_overridden = value.source() == Source::Topic;
+            if !is_overridden {
+                value.value = Some(copied.clone());
+            }
+            let synonym = Synonym { name: setting.name, value: copied, source: Source::Default };
+            value.synonyms.insert(usize::from(is_overridden), synonym);
+        }
+        value
     }
 
     /// A group's setting. `own` is the value that is set for the group.

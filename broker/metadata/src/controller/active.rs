@@ -393,6 +393,12 @@ impl ActiveController {
             let decision = elect_leaders::decide(&self.image, &settings, Some(&self.log_reports), command);
             return decision.map(ControllerReply::ElectLeaders);
         }
+        if matches!(inner, ControllerCommand::AdvanceMirror(command) if command.creates_partitions()) {
+            // The steps are placed one by one, so with the loads all their topics would choose the same broker.
+            let mut loads = self.loads.for_placement(&self.image, now);
+            loads.by_broker.clear();
+            return decide(&self.image, &ControllerSettings { loads, ..self.settings.clone() }, command, wall_ms);
+        }
         if !matches!(inner, ControllerCommand::CreateTopics(_) | ControllerCommand::CreatePartitions(_)) {
             return decide(&self.image, &self.settings, command, wall_ms);
         }

@@ -12,7 +12,7 @@ use odradek_model::{
 
 use super::partition_change::skip_lost_epochs;
 use super::{ControllerSettings, Decision};
-use crate::records::{DeletedTieredTopicRecord, TieredPartitionRecord};
+use crate::records::{DeletedTieredTopicRecord, RecheckMirrorsRecord, TieredPartitionRecord};
 use crate::{BucketConflict, ConflictReason, Image, Record};
 
 /// Maximum number of topics that one command forgets; further ones are ignored. Their records take 200 KB.
@@ -134,7 +134,9 @@ fn alter(image: &Image, settings: &ControllerSettings, command: &AlterBucket) ->
         AlterBucket::Adopt { partition, .. } => adopt(image, partition),
         AlterBucket::EndConflict { adopted_through, .. } => {
             bucket.end_conflict(*adopted_through);
-            Ok(vec![image.skip_lost_producer_ids(), bucket.record()])
+            let mut records = vec![image.skip_lost_producer_ids(), bucket.record()];
+            records.extend(image.recheck_mirrored_topics());
+            Ok(records)
         }
     }
 }
@@ -167,5 +169,10 @@ fn adopt(image: &Image, adopted: &AdoptedPartition) -> Result<Vec<Record>, &'sta
     // In the new epoch the leader compares its log with the head, and restarts the log if they differ.
     let new_epoch =
         skip_lost_epochs(key, partition, adopted.highest_epoch).ok_or("a leader epoch in the bucket is too high")?;
-    Ok(vec![TieredPartitionRecord::new(key, &new).into(), new_epoch])
+    let mut records = vec![TieredPartitionRecord::new(key, &new).into(), new_epoch];
+    // The lost metadata may have promoted the topic, so the mirror must not append to the adopted records unchecked.
+    if image.topic_by_id(key.topic).and_then(|topic| topic.mirror.as_ref()).is_some_and(|old| old.state.is_copied()) {
+        records.push(RecheckMirrorsRecord { topic_id: Some(Bytes::copy_from_slice(key.topic.0.as_bytes())) }.into());
+    }
+    Ok(records)
 }

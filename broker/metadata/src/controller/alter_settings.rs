@@ -27,6 +27,7 @@ use self::subscriptions::{SubscriptionSlots, alter_subscription};
 pub use self::topic_requests::TENANT_OPTION;
 use super::capacity::{CapacityError, Headroom};
 use super::internal_topics::{CLEANUP_POLICY, check_cleanup_policy};
+use super::mirror_states::defaults_with;
 use super::partition_change::leave_elr;
 use super::topic_settings::{MAX_VALUE_BYTES, is_replica_list, stored_value};
 use super::{ControllerSettings, Decision, MAX_RECORDS_BYTES, cordoning, refill, tiering_switch};
@@ -199,7 +200,7 @@ fn alter(
     match &changes.resource {
         SettingsResource::Topic(name) => {
             let topic = image.topic(name).ok_or(AlterSettingsError::UnknownTopic)?;
-            alter_topic(image, settings, defaults, topic, &with_deletions(Some(topic.overrides.as_ref())))
+            alter_topic(image, settings, defaults, topic, &with_deletions(Some(topic.own_overrides())))
         }
         SettingsResource::Broker(of) => alter_broker(image, settings, *of, &with_deletions(image.broker_settings(*of))),
         SettingsResource::ClientMetrics(name) => {
@@ -228,14 +229,15 @@ fn alter_topic(
     }
     let topic_id = Bytes::copy_from_slice(topic.id.0.as_bytes());
     // Lists of replicas are validated only if they change: otherwise a few bytes of a request would cost milliseconds.
-    let short = topic.overrides.iter().filter(|(name, _)| !is_replica_list(name));
+    let short = topic.own_overrides().iter().filter(|(name, _)| !is_replica_list(name));
     let mut overrides: TopicOverrides = short.map(|(name, value)| (name.clone(), value.clone())).collect();
     let mut records: Vec<Record> = Vec::new();
     for (name, operation) in changes {
-        let present = topic.overrides.get(name).map(String::as_str);
+        let present = topic.own_overrides().get(name).map(String::as_str);
         let description = TopicSettings::description(name);
         let is_list = description.is_some_and(|description| description.kind.is_list());
-        let default = description.map_or("", |description| description.default);
+        let copied = topic.mirror.as_ref().and_then(|mirror| mirror.applied_settings().get(name));
+        let default = copied.map_or(description.map_or("", |description| description.default), String::as_str);
         let value = apply_operation(name, operation, present, is_list, default)?;
         if value.as_deref() == present {
             continue;
@@ -253,13 +255,26 @@ fn alter_topic(
             records.extend(clear_elrs(topic, &topic_id));
         }
     }
-    let tiering = TopicSettings::validate(&overrides, defaults)?.tiering;
+    let tiering = validate_topic(topic, &overrides, defaults)?.tiering;
     records.extend(tiering_switch::switch(settings, topic, &tiering)?);
     if tiering.is_copy_disabled && !topic.is_copy_disabled() {
         // This happens here and not in the bucket manager, so that it works without the store.
         records.extend(refill::give_up(image, topic));
     }
     Ok(records)
+}
+
+/// Validates a topic's own settings together with those that a mirror has copied, or will apply after its check.
+fn validate_topic(
+    topic: &TopicImage,
+    own: &TopicOverrides,
+    defaults: &TopicDefaults,
+) -> Result<TopicSettings, SettingError> {
+    let Some(mirror) = &topic.mirror else { return TopicSettings::validate(own, defaults) };
+    if mirror.state.is_first_check() {
+        TopicSettings::validate(own, &defaults_with(defaults, &mirror.settings))?;
+    }
+    TopicSettings::validate(own, &defaults_with(defaults, mirror.applied_settings()))
 }
 
 fn clear_elrs(topic: &TopicImage, topic_id: &Bytes) -> Vec<Record> {

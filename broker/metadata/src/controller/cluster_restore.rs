@@ -7,14 +7,14 @@
 use std::fmt;
 use std::sync::Arc;
 
-use odradek_model::{LOG_LEVEL, ProducerId, SnapshotName, TRANSACTIONS_TOPIC, TopicIdPartition};
+use odradek_model::{LOG_LEVEL, ProducerId, SnapshotName, TRANSACTIONS_TOPIC, TopicIdPartition, check_mirror_name};
 
 use super::capacity::Headroom;
 use super::restored_partitions::{PartitionRestorer, RestoredPartition, topic_records, try_batch};
 use super::{CommandProgress, ControllerSettings, Decision, MAX_PARTITIONS_PER_REQUEST, refill};
 use crate::image::FILE_PREFIX;
 use crate::records::{ProducerIdsRecord, RecordBody};
-use crate::{BrokerSettingsScope, ClusterRestore, Image, Record, RestoreOrigin, RestoreStage, TopicImage};
+use crate::{BrokerSettingsScope, ClusterRestore, Image, MirrorImage, Record, RestoreOrigin, RestoreStage, TopicImage};
 
 /// The size at which a batch ends. The largest request that creates topics takes about as much.
 const BATCH_BYTES: usize = 1 << 20;
@@ -34,8 +34,8 @@ enum Entry {
 }
 
 impl RestoreRecords {
-    /// Selects the topics, settings, subscriptions, ACLs, credentials and quotas of a plan, and its next producer id. Takes
-    /// time in proportion to the plan's size.
+    /// Selects the topics, settings, subscriptions, ACLs, credentials, quotas and mirrors of a plan, and its next producer id.
+    /// Takes time in proportion to the plan's size.
     ///
     /// # Errors
     /// Returns the reason if no controller can have written the plan.
@@ -45,6 +45,16 @@ impl RestoreRecords {
         }
         let mut records = Vec::new();
         plan.setting_and_security_records(&mut records);
+        for mirror in plan.mirrors() {
+            if check_mirror_name(&mirror.name).is_err()
+                || mirror.spec.validate().is_err()
+                || mirror.revision > i64::MAX / 2
+            {
+                return Err(format!("the mirror with the id {} is invalid; choose another snapshot", mirror.id));
+            }
+            // The backup may lack records from before the sync point.
+            records.push(MirrorImage { sync_point_ms: None, ..MirrorImage::clone(mirror) }.record());
+        }
         let mut entries = vec![Entry::NextProducerId(plan.next_producer_id())];
         entries.extend(records.into_iter().filter(is_restored).map(|record| Entry::Unchanged(Box::new(record))));
         let mut topics: Vec<_> = plan.topics().filter(|topic| topic.name.as_str() != TRANSACTIONS_TOPIC).collect();
@@ -55,6 +65,9 @@ impl RestoreRecords {
             let lacks_states = topic.is_tiering_enabled() && topic.bucket_state_count() < count;
             if count == 0 || lacks_states || topic.bucket_states().any(|(_, state)| state.version > i64::MAX / 2) {
                 return Err(format!("the partitions of topic {} are invalid; choose another snapshot", topic.name));
+            }
+            if topic.mirror.is_some() && topic.name.belongs_to_brokers() {
+                return Err(format!("the internal topic {} cannot be mirrored; choose another snapshot", topic.name));
             }
             entries.extend((0..count).map(|index| Entry::Partition(Arc::clone(topic), index)));
         }
@@ -140,7 +153,8 @@ impl Entry {
                 let (old, partition) = (&topic.partitions[*index], *index as i32);
                 let mut records = Vec::new();
                 if partition == 0 {
-                    records.extend(topic_records(topic.id, &topic.name, &topic.account, &topic.overrides));
+                    records.extend(topic_records(topic.id, &topic.name, &topic.account, topic.own_overrides()));
+                    records.extend(mirrored_topic_record(topic, restorer));
                 }
                 records.extend(restorer.records(&RestoredPartition {
                     key: TopicIdPartition { topic: topic.id, partition },
@@ -153,6 +167,14 @@ impl Entry {
             }
         }
     }
+}
+
+/// The record that keeps a mirrored topic read-only, and a formerly mirrored topic's copied settings.
+fn mirrored_topic_record(topic: &TopicImage, restorer: &PartitionRestorer<'_>) -> Option<Record> {
+    let first_epochs = topic.partitions.iter().zip(0..).map_while(|(old, partition)| {
+        restorer.first_epoch(old.leader_epoch, topic.bucket_state(partition).map(Arc::as_ref))
+    });
+    Some(restorer.mirrored_topic(topic.mirror.as_ref()?, first_epochs).record(topic.id))
 }
 
 /// The settings for all brokers are restored because they include the default retention. Settings that belong to the old

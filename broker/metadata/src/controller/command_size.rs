@@ -4,7 +4,9 @@
 //! A command can be several times larger than the request that it came from, because a request names a topic only once
 //! for all of its partitions.
 
-use super::{ControllerCommand, ResourceChanges, SettingOperation, SettingsResource, TopicReference};
+use odradek_model::MirrorSpec;
+
+use super::{ControllerCommand, MirrorChange, ResourceChanges, SettingOperation, SettingsResource, TopicReference};
 
 impl ControllerCommand {
     /// An estimate of the memory of the lists and texts that a client has chosen. 0 for the commands of brokers.
@@ -43,6 +45,7 @@ impl ControllerCommand {
             Self::AlterReassignments(command) => list(&command.reassignments, |one| {
                 one.topic.len() + one.replicas.iter().chain(&one.expected_replicas).map(brokers).sum::<usize>()
             }),
+            Self::AlterMirror(command) => command.name.len() + mirror_change_bytes(&command.change),
             Self::RegisterBroker(_)
             | Self::AllocateProducerIds(_)
             | Self::ChangeBrokerState(_)
@@ -51,6 +54,7 @@ impl ControllerCommand {
             | Self::AlterTiered(_)
             | Self::AlterBucket(_)
             | Self::AlterBackup(_)
+            | Self::AdvanceMirror(_)
             | Self::UpdateFeatureLevel(_)
             | Self::MayStop(_)
             | Self::ElectLeaderless
@@ -64,6 +68,21 @@ impl ControllerCommand {
 /// The items of a list, and what each of them owns.
 fn list<T>(items: &[T], owned: impl Fn(&T) -> usize) -> usize {
     size_of_val(items) + items.iter().map(owned).sum::<usize>()
+}
+
+fn mirror_change_bytes(change: &MirrorChange) -> usize {
+    let spec_bytes = |MirrorSpec { source, topics, groups, reuse, .. }: &MirrorSpec| -> usize {
+        let lists = [&source.bootstrap, &topics.include, &topics.exclude, &groups.include, &groups.exclude, reuse];
+        lists.into_iter().map(|entries| list(entries, String::len)).sum()
+    };
+    match change {
+        MirrorChange::Create { spec, credentials, .. } => spec_bytes(spec) + credentials.len(),
+        MirrorChange::Update { spec, credentials } => spec_bytes(spec) + credentials.as_deref().map_or(0, <[u8]>::len),
+        MirrorChange::SetPaused(_) | MirrorChange::Delete => 0,
+        MirrorChange::Promote { topics }
+        | MirrorChange::CancelPromotion { topics }
+        | MirrorChange::Failover { topics, .. } => list(topics, String::len),
+    }
 }
 
 fn resource_bytes(changes: &ResourceChanges) -> usize {

@@ -55,9 +55,19 @@ pub enum CreatePartitionsError {
     /// More than [`MAX_PARTITIONS_PER_REQUEST`] (`POLICY_VIOLATION`, 44).
     #[error("the request asks for more than {MAX_PARTITIONS_PER_REQUEST} partitions")]
     TooManyPartitions,
+    /// The topic is read-only, and has the partitions of its source (`POLICY_VIOLATION`, 44).
+    #[error("mirror {0} copies this topic; add the partitions at the source, or promote the topic first")]
+    Mirrored(String),
     /// `POLICY_VIOLATION`, 44.
     #[error(transparent)]
     Capacity(#[from] CapacityError),
+}
+
+/// Who asks for the partitions. Only its mirror may add partitions to a read-only topic.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Requester {
+    Client,
+    Mirror,
 }
 
 /// The outcome per topic name, duplicates once.
@@ -67,6 +77,7 @@ pub(super) fn decide(
     image: &Image,
     settings: &ControllerSettings,
     account: &Account,
+    requester: Requester,
     command: &CreatePartitions,
 ) -> Decision<CreatePartitionsReply> {
     let mut counts: BTreeMap<&str, usize> = BTreeMap::new();
@@ -80,8 +91,13 @@ pub(super) fn decide(
     let mut answered = BTreeSet::new();
     let mut reply = Vec::new();
     for topic in command.topics.iter().filter(|topic| answered.insert(&topic.topic)) {
+        let mirror = image.topic(&topic.topic).and_then(|topic| topic.mirror.as_ref());
         let outcome = if counts[topic.topic.as_str()] > 1 {
             Err(CreatePartitionsError::Duplicate)
+        } else if let Some(mirror) =
+            mirror.filter(|mirror| mirror.state.is_read_only() && requester == Requester::Client)
+        {
+            Err(CreatePartitionsError::Mirrored(mirror.mirror_name.clone()))
         } else {
             add_partitions(image, settings, &mut placer, topic, placed).and_then(|mut new| {
                 let count = new.len();

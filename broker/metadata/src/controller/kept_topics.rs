@@ -2,14 +2,17 @@
 //! Restores a topic from its kept states or from a cut, or releases a deleted topic so that the bucket manager deletes its objects.
 
 use bytes::Bytes;
-use odradek_model::{BucketState, METADATA_TOPIC, Timestamp, TopicId, TopicIdPartition, TopicName};
+use odradek_model::{BucketState, LeaderEpoch, METADATA_TOPIC, Timestamp, TopicId, TopicIdPartition, TopicName};
 
 use super::ControllerSettings;
 use super::capacity::Headroom;
 use super::partition_updates::MAX_CHANGES;
 use super::restored_partitions::{PartitionRestorer, RestoredPartition, needs_download, topic_records, try_batch};
 use crate::records::{DeletedTieredTopicRecord, LiftedRetention};
-use crate::{DeletedTieredTopic, Image, OriginalTopic, PastMoment, Record, RestoreStage, TopicRestore};
+use crate::{
+    DeletedTieredTopic, Image, MirrorEnd, MirrorState, MirroredTopic, OriginalTopic, PastMoment, Record, RestoreStage,
+    TopicRestore,
+};
 
 /// The copy of a past moment gets -1 for these settings, since the old values could delete its records before a person has read them.
 const RETENTION_SETTINGS: [&str; 2] = ["retention.ms", "retention.bytes"];
@@ -83,7 +86,8 @@ pub(super) fn create_topic(
         return Err(format!("the objects come from topic {} instead of {}", original.id, restore.deleted));
     }
     let old = &*original.content;
-    let [ms, bytes] = RETENTION_SETTINGS.map(|name| old.overrides.get(name).and_then(|text| text.trim().parse().ok()));
+    let value = |name: &str| old.overrides.get(name).or_else(|| old.mirror.as_ref()?.applied_settings().get(name));
+    let [ms, bytes] = RETENTION_SETTINGS.map(|name| value(name).and_then(|text| text.trim().parse().ok()));
     let lifted_retention = restore.moment.is_some().then_some(LiftedRetention { ms, bytes });
     let stage = if states.iter().any(needs_download) { RestoreStage::Downloading } else { RestoreStage::Done };
     let end = |state: &BucketState| (state.tiered_end(), state.objects.map_or(0, |objects| objects.head.created_ms));
@@ -121,6 +125,11 @@ pub(super) fn new_topic_records(
     }
     let mut restorer = PartitionRestorer::new(image, settings, seed);
     let mut records = topic_records(restore.id, &restore.name, account, &overrides);
+    if let Some(old) = &kept.mirror {
+        let first_epoch = |index: usize| restorer.first_epoch(kept.highest_epoch, states.get(index));
+        let first_epochs = (0..kept.partitions as usize).map_while(first_epoch).collect();
+        records.push(mirrored_topic(&restorer, old, first_epochs, restore.name == *name).record(restore.id));
+    }
     for partition in 0..kept.partitions {
         records.extend(restorer.records(&RestoredPartition {
             key: TopicIdPartition { topic: restore.id, partition },
@@ -132,6 +141,25 @@ pub(super) fn new_topic_records(
     }
     try_batch(image, &records)?;
     Ok(records)
+}
+
+/// The state of mirroring of a restored topic. A mirror finds topics by their names, so a copy under another name is
+/// writable, as after a failover. A first check is not continued, since its mirror may be gone.
+fn mirrored_topic(
+    restorer: &PartitionRestorer<'_>,
+    old: &MirroredTopic,
+    first_epochs: Vec<LeaderEpoch>,
+    has_same_name: bool,
+) -> MirroredTopic {
+    let restored = restorer.mirrored_topic(old, first_epochs.iter().copied());
+    let failed_over = MirrorState::Ended(MirrorEnd::FailedOver);
+    match old.state {
+        state if state.is_first_check() => MirroredTopic { state: MirrorState::Refused, ..restored },
+        _ if has_same_name => restored,
+        MirrorState::Refused => restored,
+        MirrorState::Ended(_) => MirroredTopic { state: failed_over, ends: Vec::new(), ..restored },
+        _ => MirroredTopic { state: failed_over, ended_epochs: first_epochs, ..restored },
+    }
 }
 
 /// Whether the brokers manage the topic with this name.
@@ -161,7 +189,7 @@ pub(super) fn check_allowed(image: &Image, restore: &TopicRestore) -> Result<(),
     Ok(())
 }
 
-fn is_used(image: &Image, id: TopicId) -> bool {
+pub(super) fn is_used(image: &Image, id: TopicId) -> bool {
     image.topic_by_id(id).is_some()
         || image.is_deleted_tiered_topic(id)
         || image.deleted_topic_ids().any(|deleted| deleted == id)

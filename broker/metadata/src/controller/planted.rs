@@ -48,6 +48,14 @@ pub enum PlantedBug {
     ExpectedReplicasIgnored,
     /// New replicas add no assumed load, so that all new topics choose the same broker.
     RecentPlacementsIgnored,
+    /// A promotion or a failover does not raise the leader epochs.
+    MirrorEndKeepsEpoch,
+    /// Deleting a mirror makes its topics writable.
+    DeletedMirrorEndsTopics,
+    /// A restored topic is mirrored again without a check.
+    RestoredMirrorUnchecked,
+    /// The report of a mirrored partition's former leader ends a check or a promotion.
+    OutdatedMirrorReportAccepted,
 }
 
 impl PlantedBug {
@@ -63,6 +71,14 @@ impl PlantedBug {
 
     /// The planted bugs that only a restore from the bucket shows.
     pub const OF_BACKUPS: [Self; 2] = [Self::RestoreKeepsEpochs, Self::DownloadedByOneReplica];
+
+    /// The planted bugs that only mirrors show.
+    pub const OF_MIRRORS: [Self; 4] = [
+        Self::MirrorEndKeepsEpoch,
+        Self::DeletedMirrorEndsTopics,
+        Self::RestoredMirrorUnchecked,
+        Self::OutdatedMirrorReportAccepted,
+    ];
 
     /// All other planted bugs, except for the two of balancing, which have their own tests. The simulation of clusters
     /// finds them.

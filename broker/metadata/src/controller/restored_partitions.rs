@@ -15,7 +15,7 @@ use super::topic_settings::is_replica_list;
 use super::{ControllerSettings, MAX_RECORDS_BYTES, internal_topics, manual_assignment};
 use crate::image::{FLUSH_EACH, FLUSH_MESSAGES};
 use crate::records::{PartitionRecord, TieredPartitionRecord, TopicRecord, TopicSettingRecord};
-use crate::{Image, Record};
+use crate::{Image, MirroredTopic, Record};
 
 /// The part of a batch that stays free for the progress of the restore, whose record takes at most 38 KB.
 const PROGRESS_BYTES: usize = 40 << 10;
@@ -79,15 +79,34 @@ impl<'a> PartitionRestorer<'a> {
         Self { image, placer, max_factor, internal_factor, planted: settings.planted }
     }
 
+    /// The first leader epoch of a restored partition that had this epoch and state; `None` if it cannot be raised.
+    pub(super) fn first_epoch(&self, old_epoch: LeaderEpoch, state: Option<&BucketState>) -> Option<LeaderEpoch> {
+        let objects = state.and_then(|state| state.objects);
+        let old_epoch = objects.map_or(old_epoch, |objects| objects.head.name.leader_epoch.max(old_epoch));
+        let raised = restored_epoch(old_epoch)?;
+        Some(if self.planted.has(PlantedBug::RestoreKeepsEpochs) { old_epoch } else { raised })
+    }
+
+    /// The state of mirroring after a restore. `first_epochs` are those of the restored partitions.
+    ///
+    /// A backup may end before the record that has cleared the source's producer state, and the markers of its download
+    /// would hide that, since their epoch is higher. So the ended epochs move up, and the leaders clear the state again.
+    pub(super) fn mirrored_topic(
+        &self,
+        old: &MirroredTopic,
+        first_epochs: impl Iterator<Item = LeaderEpoch>,
+    ) -> MirroredTopic {
+        let rechecked = old.rechecked().filter(|_| !self.planted.has(PlantedBug::RestoredMirrorUnchecked));
+        let ended_epochs = first_epochs.take(old.ended_epochs.len()).collect();
+        MirroredTopic { ended_epochs, ..rechecked.unwrap_or_else(|| old.clone()) }
+    }
+
     /// The records of the partition and its state. They must share a batch, or a replica would lead with an empty log.
     pub(super) fn records(&mut self, old: &RestoredPartition<'_>) -> Result<Vec<Record>, String> {
         let RestoredPartition { key, topic, state, .. } = *old;
         let describe = |reason: &str| format!("partition {topic}-{}: {reason}", key.partition);
-        let objects = state.and_then(|state| state.objects);
-        let old_epoch =
-            objects.map_or(old.leader_epoch, |objects| objects.head.name.leader_epoch.max(old.leader_epoch));
-        let leader_epoch = restored_epoch(old_epoch).ok_or_else(|| describe("its leader epoch cannot be raised"))?;
-        let leader_epoch = if self.planted.has(PlantedBug::RestoreKeepsEpochs) { old_epoch } else { leader_epoch };
+        let leader_epoch = self.first_epoch(old.leader_epoch, state);
+        let leader_epoch = leader_epoch.ok_or_else(|| describe("its leader epoch cannot be raised"))?;
         let factor =
             if topic.is_internal() { self.internal_factor } else { old.replication_factor.clamp(1, self.max_factor) };
         let placed = self.placer.place(1, factor);

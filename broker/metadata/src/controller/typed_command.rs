@@ -5,13 +5,14 @@ use odradek_model::BrokerEpoch;
 use odradek_security::acl::Acl;
 
 use super::{
-    AclError, AllocateProducerIds, AllocateProducerIdsError, AlterBackup, AlterBucket, AlterClientQuotas,
-    AlterClientQuotasError, AlterPartition, AlterPartitionReply, AlterReassignments, AlterScramCredentials,
-    AlterScramCredentialsError, AlterSettings, AlterSettingsError, AlterTiered, BrokerStateError, CommandProgress,
-    ControllerCommand, ControllerReply, CreateAcls, CreatePartitions, CreatePartitionsError, CreateTopicError,
-    CreateTopics, CreatedTopic, DeleteAcls, DeleteTopicError, DeleteTopics, DeletedTopic, ElectLeaders,
-    ElectLeadersError, MayStop, ProducerIdBlock, ReassignmentError, RegisterBroker, RegisterBrokerError,
-    SettingsResource, StopVerdict, TopicReference, UnregisterBroker, UpdateFeatureLevel, UpdateFeatureLevelError,
+    AclError, AdvanceMirror, AllocateProducerIds, AllocateProducerIdsError, AlterBackup, AlterBucket,
+    AlterClientQuotas, AlterClientQuotasError, AlterMirror, AlterMirrorError, AlterPartition, AlterPartitionReply,
+    AlterReassignments, AlterScramCredentials, AlterScramCredentialsError, AlterSettings, AlterSettingsError,
+    AlterTiered, BrokerStateError, CommandProgress, ControllerCommand, ControllerReply, CreateAcls, CreatePartitions,
+    CreatePartitionsError, CreateTopicError, CreateTopics, CreatedTopic, DeleteAcls, DeleteTopicError, DeleteTopics,
+    DeletedTopic, ElectLeaders, ElectLeadersError, MayStop, ProducerIdBlock, ReassignmentError, RegisterBroker,
+    RegisterBrokerError, SettingsResource, StopVerdict, TopicReference, UnregisterBroker, UpdateFeatureLevel,
+    UpdateFeatureLevelError,
 };
 
 /// A command of brokers and administrators.
@@ -58,6 +59,8 @@ typed_commands! {
     AlterTiered -> AlterTiered(()),
     AlterBucket -> AlterBucket(Result<(), &'static str>),
     AlterBackup -> AlterBackup(Result<CommandProgress, String>),
+    AlterMirror -> AlterMirror(Result<CommandProgress, AlterMirrorError>),
+    AdvanceMirror -> AdvanceMirror(Vec<Result<(), String>>),
     ElectLeaders -> ElectLeaders(Vec<((String, i32), Result<(), ElectLeadersError>)>),
     CreatePartitions -> CreatePartitions(Vec<(String, Result<(), CreatePartitionsError>)>),
     AlterSettings -> AlterSettings(Vec<(SettingsResource, Result<(), AlterSettingsError>)>),

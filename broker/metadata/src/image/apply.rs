@@ -94,6 +94,11 @@ impl Image {
             RecordBody::TieredCluster(r) => self.change_bucket(r, unknown),
             RecordBody::ClusterRestore(r) => self.change_cluster_restore(r, unknown),
             RecordBody::TopicRestore(r) => self.change_topic_restore(r, unknown),
+            RecordBody::Mirror(r) => self.change_mirror(r, unknown),
+            RecordBody::RemoveMirror(r) => self.remove_mirror(r),
+            RecordBody::MirroredTopic(r) => self.change_mirrored_topic(r, unknown, size_change),
+            RecordBody::MirrorSyncPoint(r) => self.store_sync_point(r),
+            RecordBody::RecheckMirrors(r) => self.recheck_mirrors(r),
         }
         .map_err(|error| match error {
             ApplyError::InconsistentRecord { reason, .. } => {
@@ -115,6 +120,7 @@ impl Image {
         }));
         self.keep_unknown("ControllerChange", "", unknown);
         if !record.excluded_voters.is_empty() {
+            self.recheck_all_topics();
             self.reset_after_voter_exclusion();
             self.begin_conflict_after_voter_exclusion(record);
         }
@@ -266,6 +272,8 @@ impl Image {
             id,
             partitions: VectorSync::default(),
             overrides: Arc::default(),
+            own_overrides: None,
+            mirror: None,
             always_flushed: record.always_flushed,
             account: Account::from_name(record.account.as_deref()),
             tiered: None,
@@ -296,6 +304,7 @@ impl Image {
             }
         });
         self.topics.remove_mut(&topic.id);
+        self.remove_mirrored_topic(&topic);
         self.deleted_topics.add(topic.id);
         self.recent_changes.add(self.end_offset, topic.id);
         self.topic_ids.remove_mut(&topic.name);
@@ -400,11 +409,7 @@ impl Image {
         // Copies the topic and its settings only if an older image shares them, so at most once per batch.
         let changed = Arc::make_mut(self.topics.get_mut(&id).expect("found above"));
         self.account_totals.update(&changed.account, |totals| totals.size = size_change.applied_to(totals.size));
-        let overrides = Arc::make_mut(&mut changed.overrides);
-        match &record.value {
-            Some(value) => overrides.insert(record.name.clone(), value.clone()),
-            None => overrides.remove(&record.name),
-        };
+        changed.set_own_override(&record.name, record.value.as_ref());
         // Never returns to true: a replica may have acknowledged records without an fsync in between.
         changed.always_flushed &= record.name != FLUSH_MESSAGES || record.value.as_deref() == Some(FLUSH_EACH);
         let unknown = if record.value.is_some() { unknown } else { &Bytes::new() };

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use odradek_model::{Account, BucketState, LeaderEpoch, TopicId, TopicIdPartition, TopicName, TopicOverrides};
 
-use super::{Image, TopicImage};
+use super::{Image, MirroredTopic, TopicImage};
 use crate::records::{KeptTopicRecord, Record, RecordBody, TieredPartitionRecord, TopicSettingRecord};
 
 /// The topic whose records a restore copies.
@@ -50,13 +50,16 @@ pub struct KeptTopic {
     pub highest_epoch: LeaderEpoch,
     /// The tiered states by index. The newest partitions may have none.
     pub states: Vec<BucketState>,
+    /// The state of mirroring, with the settings that a mirror has copied.
+    pub mirror: Option<Arc<MirroredTopic>>,
 }
 
 impl KeptTopic {
     pub(super) fn from_topic(topic: &TopicImage) -> Result<Self, &'static str> {
         let first = topic.partitions.first().ok_or("it has no partitions")?;
         Ok(Self {
-            overrides: TopicOverrides::clone(&topic.overrides),
+            overrides: topic.own_overrides().clone(),
+            mirror: topic.mirror.clone(),
             replication_factor: i16::try_from(first.original_replicas().count().max(1)).unwrap_or(i16::MAX),
             partitions: topic.partitions.len() as i32,
             highest_epoch: topic.partitions.iter().map(|partition| partition.leader_epoch).fold(0, LeaderEpoch::max),
@@ -71,7 +74,7 @@ impl KeptTopic {
             return Err("the number of partitions or replicas is invalid");
         }
         let is_own = |topic_id: &[u8]| topic_id == id.0.as_bytes().as_slice();
-        let (mut overrides, mut states) = (TopicOverrides::new(), Vec::new());
+        let (mut overrides, mut states, mut mirror) = (TopicOverrides::new(), Vec::new(), None);
         let mut rest = &record.records[..];
         while !rest.is_empty() {
             match Record::decode(&mut rest).map_err(|_| "a setting or a state is malformed")?.body {
@@ -86,10 +89,13 @@ impl KeptTopic {
                     state.check()?;
                     states.push(state);
                 }
+                RecordBody::MirroredTopic(mirrored) if is_own(&mirrored.topic_id) => {
+                    mirror = Some(Arc::new(MirroredTopic::from_record(&mirrored)?));
+                }
                 _ => return Err("a record is neither a setting nor a state of this topic"),
             }
         }
-        Ok(Self { overrides, replication_factor, partitions, highest_epoch, states })
+        Ok(Self { overrides, replication_factor, partitions, highest_epoch, states, mirror })
     }
 
     pub(super) fn record(&self, topic: TopicId) -> KeptTopicRecord {
@@ -100,6 +106,9 @@ impl KeptTopic {
         }
         for (state, partition) in self.states.iter().zip(0..) {
             Record::from(TieredPartitionRecord::new(TopicIdPartition { topic, partition }, state)).encode(&mut records);
+        }
+        if let Some(mirror) = &self.mirror {
+            mirror.record(topic).encode(&mut records);
         }
         KeptTopicRecord {
             replication_factor: self.replication_factor.into(),

@@ -11,9 +11,9 @@
 use odradek_model::{TopicId, TopicIdPartition, TopicOverrides};
 use uuid::Uuid;
 
-use super::{BrokerSettingsScope, Image, TopicImage};
+use super::{BrokerSettingsScope, Image, MirroredTopic, TopicImage};
 use crate::Record;
-use crate::records::{AclRecord, ClientQuotaRecord, RecordBody};
+use crate::records::{AclRecord, ClientQuotaRecord, MirrorRecord, RecordBody};
 
 /// A topic is in three maps, and in an index for each of its brokers.
 const TOPIC_BYTES: usize = 768;
@@ -32,6 +32,12 @@ const ACL_BYTES: usize = 256;
 const CREDENTIAL_BYTES: usize = 640;
 /// An entry in a map, and the node of a B-tree.
 const QUOTA_BYTES: usize = 256;
+/// A mirror with six empty lists. It includes the source's cluster id, so that storing that id never exceeds a limit.
+const MIRROR_BYTES: usize = 1024;
+/// An entry in one of a mirror's lists, without its text.
+const MIRROR_ENTRY_BYTES: usize = 24;
+/// The state of a mirrored topic, its entry in the index, and the map that merges its own and its copied settings.
+const MIRRORED_TOPIC_BYTES: usize = 512;
 
 /// By how much a record changes the size.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -58,7 +64,7 @@ impl SizeChange {
 }
 
 impl Image {
-    /// The size of topics, partitions, settings, ACLs, credentials and quotas, in bytes.
+    /// The size of topics, partitions, settings, ACLs, credentials, quotas and mirrors, in bytes.
     pub fn size(&self) -> usize {
         self.size
     }
@@ -76,7 +82,7 @@ impl Image {
                 SizeChange::of_item(PARTITION_BYTES, exists, true)
             }
             RecordBody::TopicSetting(record) => {
-                let before = topic(&record.topic_id).and_then(|topic| topic.overrides.get(&record.name));
+                let before = topic(&record.topic_id).and_then(|topic| topic.own_overrides().get(&record.name));
                 SizeChange::of_setting(&record.name, before, record.value.as_ref())
             }
             RecordBody::BrokerSetting(record) => {
@@ -110,10 +116,24 @@ impl Image {
                     topic(&record.topic_id).map_or(0, |topic| topic.partitions.len() - topic.bucket_state_count());
                 SizeChange { added: new * TIERED_PARTITION_BYTES, removed: 0 }
             }
+            RecordBody::Mirror(record) => {
+                let before = self.mirror(&record.name).map_or(0, |mirror| mirror_size(&mirror.fields()));
+                SizeChange { added: mirror_size(record), removed: before }
+            }
+            RecordBody::RemoveMirror(record) => {
+                let before = self.mirror_of(&record.id).map_or(0, |mirror| mirror_size(&mirror.fields()));
+                SizeChange { added: 0, removed: before }
+            }
+            RecordBody::MirroredTopic(record) => SizeChange {
+                added: mirrored_topic_size(MirroredTopic::from_record(record).ok().as_ref()),
+                removed: mirrored_topic_size(topic(&record.topic_id).and_then(|topic| topic.mirror.as_deref())),
+            },
             // A deleted topic is charged when its record is applied, since no limit ever rejects that record.
             RecordBody::DeletedTieredTopic(_)
             | RecordBody::ClusterRestore(_)
             | RecordBody::TopicRestore(_)
+            | RecordBody::MirrorSyncPoint(_)
+            | RecordBody::RecheckMirrors(_)
             | RecordBody::ControllerChange(_)
             | RecordBody::TieredCluster(_)
             | RecordBody::Cluster(_)
@@ -151,7 +171,27 @@ fn name_size(name: &str) -> usize {
 
 pub(super) fn topic_size(topic: &TopicImage) -> usize {
     let partitions = topic.partitions.len() * PARTITION_BYTES;
-    name_size(&topic.name) + partitions + settings_and_states_size(&topic.overrides, topic.bucket_state_count())
+    let settings_and_states = settings_and_states_size(topic.own_overrides(), topic.bucket_state_count());
+    name_size(&topic.name) + partitions + settings_and_states + mirrored_topic_size(topic.mirror.as_deref())
+}
+
+fn mirror_size(mirror: &MirrorRecord) -> usize {
+    let MirrorRecord { bootstrap, included_topics, excluded_topics, included_groups, excluded_groups, reuse, .. } =
+        mirror;
+    let lists = [bootstrap, included_topics, excluded_topics, included_groups, excluded_groups, reuse];
+    let entries = lists.into_iter().flat_map(|list| list.split_terminator(','));
+    let entries: usize = entries.map(|entry| MIRROR_ENTRY_BYTES + entry.len()).sum();
+    MIRROR_BYTES + mirror.name.len() + mirror.credentials.len() + entries
+}
+
+/// The end of a topic adds twelve bytes for each partition, but no limit ever rejects a promotion or a failover.
+pub(super) fn mirrored_topic_size(mirror: Option<&MirroredTopic>) -> usize {
+    let Some(mirror) = mirror else { return 0 };
+    let settings = mirror.settings.iter().chain(&mirror.earlier_settings);
+    let settings: usize = settings.map(|(name, value)| setting_size(name, value)).sum();
+    let lists = size_of_val(mirror.ends.as_slice()) + size_of_val(mirror.ended_epochs.as_slice());
+    let failures: usize = mirror.failures.values().map(|reason| setting_size("", reason)).sum();
+    MIRRORED_TOPIC_BYTES + mirror.mirror_name.len() + mirror.source_cluster_id.len() + settings + lists + failures
 }
 
 /// The part of a topic's size that remains while the topic is kept after its deletion.

@@ -47,6 +47,7 @@ impl Image {
             self.topic_records(topic, &mut records);
         }
         self.tiered_topic_records(&mut records);
+        self.mirror_records(&mut records);
         self.bucket_records(&mut records);
         self.restore_records(&mut records);
         if self.next_producer_id > 0 {
@@ -107,7 +108,7 @@ impl Image {
             account: topic.account.name().map(str::to_owned),
         });
         records.push(Record { unknown: topic.unknown.clone(), ..record });
-        for (name, value) in topic.overrides.as_ref() {
+        for (name, value) in topic.own_overrides() {
             let record = TopicSettingRecord { topic_id: id.clone(), name: name.clone(), value: Some(value.clone()) };
             records.push(self.with_unknown("TopicSetting", setting_key(topic.id, name), record.into()));
         }

@@ -10,7 +10,7 @@ use odradek_model::{
 };
 
 use super::apply::{inconsistent, topic_key_prefix, uuid};
-use super::size::{DELETED_TIERED_TOPIC_BYTES, TIERED_PARTITION_BYTES, settings_and_states_size};
+use super::size::{DELETED_TIERED_TOPIC_BYTES, TIERED_PARTITION_BYTES, mirrored_topic_size, settings_and_states_size};
 use super::{ApplyError, Image, KeptTopic, TopicImage};
 use crate::records::{DeletedTieredTopicRecord, Record, TieredPartitionRecord, TieredTopicRecord};
 
@@ -31,7 +31,8 @@ pub struct DeletedTieredTopic {
 impl DeletedTieredTopic {
     fn size(&self) -> usize {
         let kept = self.kept.as_ref().map_or(0, |kept| settings_and_states_size(&kept.overrides, kept.states.len()));
-        DELETED_TIERED_TOPIC_BYTES + kept
+        let mirror = self.kept.as_ref().and_then(|kept| kept.mirror.as_deref());
+        DELETED_TIERED_TOPIC_BYTES + kept + mirrored_topic_size(mirror)
     }
 }
 

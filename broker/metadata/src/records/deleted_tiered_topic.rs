@@ -34,8 +34,8 @@ pub struct KeptTopicRecord {
     pub partitions: i32,
     #[prost(int32, tag = "3")]
     pub highest_epoch: i32,
-    /// The framed records of the settings and the tiered states. They are decoded and checked one by one, since a
-    /// decoded list could be a hundred times as large as its bytes.
+    /// The framed records of the settings, the tiered states and the state of mirroring. They are decoded and checked one by
+    /// one, since a decoded list could be a hundred times as large as its bytes.
     #[prost(bytes = "bytes", tag = "4")]
     pub records: bytes::Bytes,
 }

@@ -168,7 +168,53 @@ fn one_of_each() -> Vec<Record> {
             lifted_retention: Some(LiftedRetention { ms: Some(11), bytes: Some(12) }),
         }
         .into(),
+        mirror().into(),
+        RemoveMirrorRecord { id: id(5) }.into(),
+        mirrored_topic().into(),
+        MirrorSyncPointRecord { mirror_id: id(5), at_ms: 1, topic_ids: id(3) }.into(),
+        RecheckMirrorsRecord { topic_id: Some(id(3)) }.into(),
     ]
+}
+
+fn mirror() -> MirrorRecord {
+    MirrorRecord {
+        id: id(5),
+        name: "m".into(),
+        revision: 1,
+        bootstrap: "a:1,b:2".into(),
+        tls: true,
+        authentication: "plain".into(),
+        credentials: id(6),
+        included_topics: "*".into(),
+        excluded_topics: "x".into(),
+        included_groups: "g*".into(),
+        excluded_groups: "gx".into(),
+        reuse: "t".into(),
+        bytes_per_second: Some(2),
+        is_paused: true,
+        source_cluster_id: Some("s".into()),
+        sync_point_ms: Some(3),
+        deleted_after_end: Bytes::from_static(&[7; 16]),
+    }
+}
+
+fn mirrored_topic() -> MirroredTopicRecord {
+    MirroredTopicRecord {
+        topic_id: id(3),
+        mirror_id: id(5),
+        mirror_name: "m".into(),
+        revision: 1,
+        state: 8,
+        source_cluster_id: "s".into(),
+        source_topic_id: id(7),
+        settings: [("n".into(), "v".into())].into(),
+        earlier_settings: [("n".into(), "w".into())].into(),
+        started_ms: 2,
+        synced_ms: Some(3),
+        ends: vec![4],
+        ended_epochs: vec![5],
+        failures: [(1, "Diverged".to_owned())].into(),
+    }
 }
 
 fn tiered_partition() -> TieredPartitionRecord {
@@ -252,7 +298,10 @@ fn the_encoding_does_not_change() {
     let half = [0x12, 1, b'k', 0x19, 0, 0, 0, 0, 0, 0, 0xe0, 0x3f];
     assert_eq!(bytes[15], [&[22, 23][..], &user, &half].concat());
     let kinds: Vec<u8> = bytes.iter().map(|b| b[0]).collect();
-    assert_eq!(kinds, [1, 2, 3, 4, 6, 9, 8, 7, 10, 5, 11, 12, 13, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29]);
+    assert_eq!(
+        kinds,
+        [1, 2, 3, 4, 6, 9, 8, 7, 10, 5, 11, 12, 13, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 30, 31, 32, 33, 34]
+    );
 }
 
 #[test]
