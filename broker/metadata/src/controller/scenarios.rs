@@ -11,6 +11,7 @@ mod elections;
 mod hand_over;
 mod internal_topics;
 mod may_stop;
+mod mirrors;
 mod older_copies;
 mod partitions;
 mod power_loss;

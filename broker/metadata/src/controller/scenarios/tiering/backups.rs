@@ -1,6 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 //! Backups, the restore of a cluster, and the restore and the purge of deleted topics.
 
+mod mirrors;
+
 use odradek_model::BackupPhase::{Restoring, Uploading};
 use odradek_model::BucketPhase::Backup;
 use odradek_model::{OFFSETS_TOPIC, PARTITION_EPOCH_JUMP, PURGE_TOPIC, RESTORE_TOPIC, TRANSACTIONS_TOPIC, TopicName};
