@@ -3,7 +3,17 @@
 
 use std::fmt::Debug;
 
-use odradek_model::{Offset, TopicId};
+use odradek_model::{MirrorId, Offset, TopicId};
+
+/// The mirror because of which a topic is read-only.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct TopicMirror<'a> {
+    pub id: MirrorId,
+    /// The id of the cluster that the topic is copied from.
+    pub source_cluster_id: &'a str,
+    /// False while the topic is compared with the source, since the source's offsets may not apply to its records.
+    pub is_copying: bool,
+}
 
 /// One version of the metadata. It never changes, so jobs can read it on other threads.
 pub trait ClusterMetadata: Debug + Send + Sync {
@@ -19,6 +29,11 @@ pub trait ClusterMetadata: Debug + Send + Sync {
     /// A config that is set for this group, such as `consumer.session.timeout.ms`, or else its default among the
     /// dynamic settings of this broker.
     fn group_config(&self, group: &str, name: &str) -> Option<&str>;
+
+    /// `None` if the topic is writable or was deleted.
+    fn topic_mirror(&self, _id: TopicId) -> Option<TopicMirror<'_>> {
+        None
+    }
 
     /// Whether the cluster is being restored from a backup. No client has reached this broker then.
     fn is_restoring(&self) -> bool {

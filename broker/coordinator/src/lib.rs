@@ -39,7 +39,7 @@ mod record_codec;
 mod timers;
 
 pub use append_error::{AppendError, append_outcome};
-pub use cluster_metadata::ClusterMetadata;
+pub use cluster_metadata::{ClusterMetadata, TopicMirror};
 pub use coordinator::{Coordinator, Output};
 pub use journal_value::JournalValue;
 pub use limits::{BytesInFlight, RewriteLimit};

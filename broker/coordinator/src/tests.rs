@@ -187,6 +187,7 @@ impl Broker {
             partition_epoch: leader_epoch,
             unclean_epoch: 0,
             input: LeaderInput::Producers,
+            ended_epoch: None,
             replicas,
             in_sync,
             hand_over: None,

@@ -101,6 +101,8 @@ pub struct LogState {
     pub unstable: UnstableTransactions,
     /// See [`Log::producer_count`].
     pub producer_count: usize,
+    /// See [`Log::open_transaction_count`].
+    pub open_transaction_count: usize,
     /// See [`Log::producers_known_from`].
     pub producers_known_from: Offset,
     /// See [`Log::oldest_transaction_timestamp`].
@@ -315,7 +317,7 @@ impl Log {
         .recover(progress)?;
         complete_creation(&*disk, &dir, topic_id, has_topic_id, expected.map_or(is_identified, |log| log.existed))?;
         let (mut producers, report, end) = (recovered.producers, recovered.report, recovered.log_end);
-        producers.expire(now_ms, settings.producer_id_expiration_ms);
+        producers.expire(now_ms, settings.idle_producer_ms());
         let recovery_point = if had_clean_shutdown { end } else { recovery_point.clamp(0, end) };
         let unflushed_files = last_unflushed_segment(&*disk, &cache, &recovered.segments, recovery_point)?;
         let removals =
@@ -455,6 +457,7 @@ impl Log {
             confirmed_in: self.confirmed_in,
             unstable: self.producers.unstable().clone(),
             producer_count: self.producer_count(),
+            open_transaction_count: self.open_transaction_count(),
             producers_known_from: self.producers_known_from,
             oldest_transaction_timestamp: self.oldest_transaction_timestamp(),
         }
@@ -473,6 +476,11 @@ impl Log {
     /// Number of producer ids with state.
     pub fn producer_count(&self) -> usize {
         self.producers.len()
+    }
+
+    /// The number of producers with an open transaction.
+    pub fn open_transaction_count(&self) -> usize {
+        self.producers.open_transaction_count()
     }
 
     /// The first sequence number of the producer's next batch. `None` without state: then an append accepts any.

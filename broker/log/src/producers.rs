@@ -84,6 +84,10 @@ impl ProducerStateManager {
         self.states.len()
     }
 
+    pub(crate) fn open_transaction_count(&self) -> usize {
+        self.open.len()
+    }
+
     /// The sequence number that [`Self::check`] expects; `None` if it accepts any.
     pub(crate) fn next_sequence(&self, producer: ProducerIdAndEpoch) -> Option<i32> {
         let state = self.states.get(&producer.id).filter(|state| !state.has_unknown_epoch())?;

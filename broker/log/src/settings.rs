@@ -1,7 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
 //! Settings of a log, from the topic's configuration.
 
-use odradek_model::{TimestampType, TopicSettings};
+use odradek_model::{MirrorPhase, TimestampType, TopicSettings};
+
+/// How long a mirror keeps an idle producer of its source. It detects no duplicates, and no limit of this cluster covers them.
+const MIRRORED_PRODUCER_EXPIRATION_MS: i64 = 60_000;
 
 /// The settings of a log. Times are in milliseconds, sizes in bytes.
 #[derive(Clone, PartialEq, Debug)]
@@ -30,6 +33,8 @@ pub struct LogSettings {
     /// `remote.storage.enable`: recovery assumes that the records before the first segment still exist in the bucket. An
     /// open log learns the details from [`crate::LogReader::set_remote_offsets`].
     pub is_tiered: bool,
+    /// Whether a mirror appends the batches of its source to the log.
+    pub is_mirroring: bool,
 }
 
 /// Settings of a compacted log.
@@ -74,7 +79,14 @@ impl LogSettings {
             compaction,
             producer_id_expiration_ms: 24 * 3_600_000,
             is_tiered: settings.tiering.is_enabled,
+            is_mirroring: matches!(settings.mirror_phase, MirrorPhase::Copying | MirrorPhase::Promoting),
         }
+    }
+
+    /// The idle time after which the log forgets a producer without an open transaction.
+    pub(crate) fn idle_producer_ms(&self) -> i64 {
+        let limit = if self.is_mirroring { MIRRORED_PRODUCER_EXPIRATION_MS } else { i64::MAX };
+        self.producer_id_expiration_ms.min(limit)
     }
 }
 

@@ -61,7 +61,8 @@ pub enum AppendError {
         /// First sequence number of the batch.
         sequence: i32,
     },
-    /// POLICY_VIOLATION 44: the partition is a mirror.
+    /// NOT_ENOUGH_REPLICAS 19, which clients retry: the partition is a mirror. The server checks the topic's phase first, and
+    /// reports POLICY_VIOLATION 44 unless that phase is about to end.
     #[error("the topic is a mirror of a topic in another cluster, and cannot be written")]
     Mirrored,
     /// REQUEST_TIMED_OUT 7: too many requests wait for the partition. The client may send the batch again.

@@ -36,6 +36,8 @@ pub struct Leadership {
     pub unclean_epoch: LeaderEpoch,
     /// Where the records of this leader epoch come from.
     pub input: LeaderInput,
+    /// The first leader epoch after the latest end of a mirror. The batches of earlier epochs may come from its source.
+    pub ended_epoch: Option<LeaderEpoch>,
     /// All replicas, the preferred leader first.
     pub replicas: Vec<BrokerId>,
     /// The in-sync replicas, including this broker.

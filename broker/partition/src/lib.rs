@@ -31,7 +31,8 @@
 //! 6. **Restore of a backup.** While the replica has a [`Partition::download_position`], take the steps of
 //!    [`Partition::next_download_step`] with the object at that offset.
 //! 7. **Mirror.** A leader with [`LeaderInput::Mirror`] refuses all local batches. Call [`Partition::enqueue_mirrored`] with the
-//!    batches of the source, and run the job as in step 2.
+//!    batches of the source, and run the job as in step 2. The first leader after the mirror's end appends markers by itself,
+//!    so call [`Partition::set_time_of_day`] before each role change and each step of a restore.
 //!
 //! # Differences from Kafka, all for safety
 //! - A leader resets its followers' progress with each new leader epoch, even if it remains the leader. The metadata
@@ -90,10 +91,10 @@ pub use leader::{
 };
 pub use partition::{
     Acks, AppendOutcome, CheckVerdict, CheckpointTicket, CompletedCheck, CompletedDownload, CompletedResponse,
-    CompletedRestore, CompletedWrite, DeleteOutcome, DownloadJob, DownloadStep, DownloadedObject, FetchedState,
-    FollowerFetch, FollowerFetchOutcome, FollowerJob, HeadState, HeldProducer, MaintenanceJob, Partition,
-    PartitionEffect, PartitionSettings, ProduceOutcome, ProduceWait, ReadQuorum, RestoreError, RestoreJob, RestoreStep,
-    RoleChange, TransactionCheck, WriteJob,
+    CompletedRestore, CompletedWrite, DeleteOutcome, DownloadJob, DownloadStep, DownloadedObject,
+    ENDING_COORDINATOR_EPOCH, FetchedState, FollowerFetch, FollowerFetchOutcome, FollowerJob, HeadState, HeldProducer,
+    MaintenanceJob, MirrorPosition, Partition, PartitionEffect, PartitionSettings, ProduceOutcome, ProduceWait,
+    ReadQuorum, RestoreError, RestoreJob, RestoreStep, RoleChange, TransactionCheck, WriteJob,
 };
 pub use planted::PlantedBug;
 pub use read_replica::{ReadReplica, preferred_read_replica};

@@ -94,6 +94,10 @@ impl LogSlot {
         self.log.as_ref().map_or(self.taken.producer_count, |log| log.producer_count())
     }
 
+    pub(crate) fn open_transaction_count(&self) -> usize {
+        self.log.as_ref().map_or(self.taken.open_transaction_count, |log| log.open_transaction_count())
+    }
+
     pub(crate) fn producers_known_from(&self) -> Offset {
         self.log.as_ref().map_or(self.taken.producers_known_from, |log| log.producers_known_from())
     }

@@ -14,6 +14,7 @@ mod follower_job;
 mod fork;
 mod hand_over;
 mod maintenance;
+mod mirror_end;
 mod mirroring;
 #[cfg(any(test, feature = "planted-bugs"))]
 mod planted;
@@ -26,7 +27,7 @@ mod transactions;
 
 use std::sync::Arc;
 
-use odradek_log::{CompletedFlush, FlushError, FlushHandle, LogError, ProducerDescription};
+use odradek_log::{CompletedFlush, FlushError, FlushHandle, ProducerDescription};
 use odradek_model::{
     BrokerId, BucketState, EndRecovery, LeaderEpoch, LocalStart, MonotonicTime, NamedPartition, Offset, PartitionEpoch,
     ProducerIdAndEpoch, Timestamp, TopicPartition, TopicSettings,
@@ -42,6 +43,8 @@ pub use self::download::{CompletedDownload, DownloadJob, DownloadStep, Downloade
 pub use self::fetches::{FetchedState, FollowerFetch, FollowerFetchOutcome};
 pub use self::follower_job::{CompletedResponse, FollowerJob};
 pub use self::maintenance::MaintenanceJob;
+pub use self::mirror_end::ENDING_COORDINATOR_EPOCH;
+pub use self::mirroring::MirrorPosition;
 pub use self::read_quorum::ReadQuorum;
 pub use self::restore::{CompletedRestore, HeadState, RestoreError, RestoreJob, RestoreStep};
 pub use self::roles::RoleChange;
@@ -51,7 +54,7 @@ use crate::brokers::LocalBroker;
 use crate::error::LeadershipError;
 use crate::follower::{Follower, RefusedTruncation};
 use crate::isolation::Isolation;
-use crate::leader::{HandOverEnd, IsrChange, Leader, Leadership};
+use crate::leader::{HandOverEnd, IsrChange, Leader, LeaderInput, Leadership};
 use crate::log_slot::LogSlot;
 use crate::planted::{Planted, PlantedBug};
 use crate::refusals::Refusals;
@@ -219,6 +222,8 @@ pub struct Partition {
     refused: Option<Box<RefusedTruncation>>,
     /// The latest time that a call brought, for calls without one.
     now: MonotonicTime,
+    /// See [`Self::set_time_of_day`].
+    now_ms: Timestamp,
     high_watermark: Offset,
     flush_running: bool,
     /// Whether a flush was requested during the running one, which may not cover the newest records.
@@ -273,6 +278,7 @@ impl Partition {
             confirmed_epoch: -1,
             refused: None,
             now: MonotonicTime(i64::MIN),
+            now_ms: 0,
             high_watermark,
             flush_running: false,
             is_flush_deferred: false,
@@ -469,9 +475,11 @@ impl Partition {
         self.log.producer_count()
     }
 
-    /// When the producer of the oldest open transaction has last written; `None` unless this replica leads.
+    /// When the producer of the oldest open transaction has last written; `None` unless this replica leads, and may end
+    /// the transaction. Only the source ends those of a mirror.
     pub fn oldest_transaction_timestamp(&self) -> Option<Timestamp> {
-        self.leader_state().and_then(|_| self.log.oldest_transaction_timestamp())
+        let leadership = self.leadership().filter(|leadership| leadership.input == LeaderInput::Producers);
+        leadership.and_then(|_| self.log.oldest_transaction_timestamp())
     }
 
     /// Applies new topic settings. A smaller `min.insync.replicas` may commit records.
@@ -492,22 +500,6 @@ impl Partition {
     /// Whether a flush was started and is not complete.
     pub fn is_flushing(&self) -> bool {
         self.flush_running
-    }
-
-    /// Flushes and closes the log so that the next start needs no recovery. Requires that [`Partition::close`] was
-    /// called and that no flush is running: the kernel reports a failed fsync only once, and a second fsync of the
-    /// same files would succeed.
-    ///
-    /// # Errors
-    /// Returns [`LogError::Failed`] if the replica is offline. Also fails if the log cannot be flushed, or its indexes
-    /// and producer state cannot be written.
-    pub fn close_log(&mut self) -> Result<(), LogError> {
-        assert!(self.closed.is_some(), "close() comes before close_log()");
-        assert!(!self.flush_running, "a running flush must be awaited");
-        if self.is_offline() {
-            return Err(LogError::Failed { dir: self.id.topic_partition.to_string().into() });
-        }
-        self.log.get().close_clean()
     }
 
     /// Waits until all records below `required_offset` are committed.

@@ -90,6 +90,10 @@ pub enum PlantedBug {
     UncommittedGapsCounted,
     /// A mirror leads with a high watermark below its removal offset.
     MirrorLeadsBelowRemovals,
+    /// The first leader after the end of a mirror keeps the source's producers.
+    MirrorEndWithoutClearing,
+    /// That leader does not abort the source's open transactions, so their records look committed.
+    MirrorEndWithoutAborts,
 }
 
 /// The planted bug that is switched on, if any.

@@ -36,6 +36,7 @@ mod worklists;
 
 pub use deletion_gate::MetadataBarrier;
 pub use metadata_cache::{APPLY_TIMEOUT, MetadataCache};
+pub use odradek_partition::MirrorPosition;
 pub use odradek_replication::jobs::{DamageReport, DamagedReplica};
 pub use odradek_replication::{RepairState, ReplicaTask, Stall};
 pub use repair::ReplaceLog;

@@ -12,6 +12,7 @@
 //! `replica/status.rs`.
 mod counting;
 mod damage;
+mod mirroring;
 mod roles;
 mod status;
 mod tiered;
@@ -336,7 +337,7 @@ impl Replica {
         self.lock().knows_producer(producer)
     }
 
-    /// The last stable offset while an open transaction holds it back; `None` unless this replica leads.
+    /// The last stable offset while an open transaction holds it back; `None` unless this replica leads, and in a mirror.
     pub fn open_transaction_offset(&self) -> Option<Offset> {
         let partition = self.lock();
         partition.oldest_transaction_timestamp().map(|_| partition.last_stable_offset())

@@ -73,7 +73,7 @@ pub use leadership_confirmations::{
 };
 pub use metadata_delta::{
     CheckpointReason, LocalReplica, MetadataApplier, MetadataDelta, PartitionDelta, ReplicaAction, TieredDelta,
-    role_change,
+    first_local_epoch, role_change,
 };
 pub use planted::{Planted, PlantedBug};
 pub use repair::{LogCondition, RepairFacts, RepairObstacle, RepairOutcome, RepairState, RepairStep, ReplicaRepair};

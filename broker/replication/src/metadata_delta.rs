@@ -9,9 +9,11 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use odradek_disk::DiskError;
-use odradek_metadata::{BrokerSettings, Image, PartitionImage, TopicImage, effective_min_isr};
+use odradek_metadata::{
+    BrokerSettings, Image, MirrorCheck, MirrorState, PartitionImage, TopicImage, effective_min_isr,
+};
 use odradek_model::{
-    BrokerId, BucketState, CleanupPolicy, LeaderEpoch, RETENTION_PAUSED, ThrottledReplicas, TopicDefaults,
+    BrokerId, BucketState, CleanupPolicy, LeaderEpoch, MirrorPhase, RETENTION_PAUSED, ThrottledReplicas, TopicDefaults,
     TopicIdPartition, TopicSettings,
 };
 use odradek_partition::{Followership, HandOverRequest, LeaderInput, Leadership, RoleChange};
@@ -123,7 +125,10 @@ impl<'a> MetadataDelta<'a> {
             if !has_new_defaults && known.is_some_and(|known| Arc::ptr_eq(known, topic)) {
                 continue;
             }
-            let has_new_settings = has_new_defaults || known.is_none_or(|known| known.overrides != topic.overrides);
+            let has_new_settings = has_new_defaults
+                || known.is_none_or(|known| {
+                    known.overrides != topic.overrides || mirror_phase(known) != mirror_phase(topic)
+                });
             let settings = LocalSettings::new(local, topic, defaults, planted);
             for (index, partition) in topic.partitions.iter().enumerate() {
                 let key = TopicIdPartition { topic: id, partition: index as i32 };
@@ -177,13 +182,18 @@ impl LocalDefaults {
     }
 }
 
-/// Lifts the limits by which retention and compaction delete records. Uploaded segments still leave the volume as before,
-/// since their records stay in the bucket.
-fn pause_retention(settings: &mut TopicSettings) {
+/// Lifts the limits by which retention deletes records. Uploaded segments still leave the volume as before, since their
+/// records stay in the bucket.
+fn lift_retention(settings: &mut TopicSettings) {
     settings.tiering.local_retention_ms = settings.local_retention_ms().unwrap_or(-1);
     settings.tiering.local_retention_bytes =
         settings.local_retention_bytes().and_then(|bytes| i64::try_from(bytes).ok()).unwrap_or(-1);
     (settings.retention_ms, settings.retention_bytes) = (None, None);
+}
+
+/// Lifts the limits by which retention and compaction delete records.
+fn pause_retention(settings: &mut TopicSettings) {
+    lift_retention(settings);
     // A longer `delete.retention.ms` would outlast the pause, since a pass writes the time of their removal into the tombstones.
     settings.min_compaction_lag_ms = i64::MAX;
 }
@@ -213,7 +223,11 @@ impl<'a, 'b> LocalSettings<'a, 'b> {
             settings.cleanup = CleanupPolicy { delete: false, compact: true };
         } else if of_broker.is_retention_paused {
             pause_retention(&mut settings);
+        } else if topic.is_mirrored() {
+            // The mirror deletes records after the source has done so.
+            lift_retention(&mut settings);
         }
+        settings.mirror_phase = mirror_phase(topic);
         for throttled in [&mut settings.leader_throttled, &mut settings.follower_throttled] {
             if let ThrottledReplicas::These(replicas) = throttled {
                 replicas.sort_unstable();
@@ -381,7 +395,7 @@ impl PartitionDelta<'_> {
 
     /// The role of this broker's replica.
     pub fn role_change(&self) -> RoleChange {
-        role_change(self.local, self.partition)
+        role_change(self.local, self.topic, self.key.partition, self.partition)
     }
 
     /// The fetcher of this broker's replica; `None` unless it is a follower. A change of the topic's settings may
@@ -396,8 +410,29 @@ impl PartitionDelta<'_> {
     }
 }
 
-/// The role of the replica on broker `local`.
-pub fn role_change(local: BrokerId, partition: &PartitionImage) -> RoleChange {
+fn mirror_phase(topic: &TopicImage) -> MirrorPhase {
+    match topic.mirror.as_ref().map(|mirror| mirror.state) {
+        None | Some(MirrorState::Refused | MirrorState::Ended(_)) => MirrorPhase::Writable,
+        Some(MirrorState::Checking(MirrorCheck::Empty | MirrorCheck::Reuse)) => MirrorPhase::CheckingLocal,
+        Some(MirrorState::Checking(MirrorCheck::Restored)) => MirrorPhase::CheckingRestored,
+        Some(MirrorState::Copying | MirrorState::Mirroring) => MirrorPhase::Copying,
+        Some(MirrorState::Promoting) => MirrorPhase::Promoting,
+    }
+}
+
+/// See [`Leadership::ended_epoch`]. A partition that was added after the end has none.
+fn ended_epoch(topic: &TopicImage, index: i32) -> Option<LeaderEpoch> {
+    topic.mirror.as_ref()?.ended_epochs.get(usize::try_from(index).ok()?).copied()
+}
+
+/// The argument of [`odradek_partition::Partition::next_download_step`] for the partition with this index.
+pub fn first_local_epoch(topic: &TopicImage, index: i32) -> LeaderEpoch {
+    if mirror_phase(topic).has_source_producers() { LeaderEpoch::MAX } else { ended_epoch(topic, index).unwrap_or(0) }
+}
+
+/// The role of the replica on broker `local`, for the `partition` with this index in `topic`.
+pub fn role_change(local: BrokerId, topic: &TopicImage, index: i32, partition: &PartitionImage) -> RoleChange {
+    let input = if topic.is_mirrored() { LeaderInput::Mirror } else { LeaderInput::Producers };
     let PartitionImage { leader_epoch, partition_epoch, unclean_epoch, .. } = *partition;
     match partition.leader {
         Some(leader) if leader == local => {
@@ -412,7 +447,8 @@ pub fn role_change(local: BrokerId, partition: &PartitionImage) -> RoleChange {
                 leader_epoch,
                 partition_epoch,
                 unclean_epoch,
-                input: LeaderInput::Producers,
+                input,
+                ended_epoch: ended_epoch(topic, index),
                 replicas,
                 in_sync,
                 hand_over,
@@ -426,7 +462,7 @@ pub fn role_change(local: BrokerId, partition: &PartitionImage) -> RoleChange {
                 partition_epoch,
                 is_fully_replicated,
                 unclean_epoch,
-                input: LeaderInput::Producers,
+                input,
             })
         }
         None => RoleChange::Leaderless,

@@ -65,7 +65,7 @@ impl Log {
     /// the oldest segment cannot be read, and then asks for its verification.
     pub fn apply_retention(&mut self, now_ms: Timestamp, high_watermark: Offset) -> Result<DeletedSegments, LogError> {
         self.check_writable()?;
-        self.producers.expire(now_ms, self.settings.producer_id_expiration_ms);
+        self.producers.expire(now_ms, self.settings.idle_producer_ms());
         let mut excess = match self.settings.retention_bytes {
             Some(limit) => self.size_bytes().saturating_sub(limit),
             None => 0,
@@ -118,7 +118,7 @@ impl Log {
 
     /// When the next producer expires, if there is any.
     pub fn producer_expiration_due_ms(&self) -> Option<Timestamp> {
-        self.producers.oldest_append_ms().map(|at| at.saturating_add(self.settings.producer_id_expiration_ms))
+        self.producers.oldest_append_ms().map(|at| at.saturating_add(self.settings.idle_producer_ms()))
     }
 
     /// Rolls and deletes the active segment, which is the only one. Works on a full disk.
@@ -593,7 +593,7 @@ impl Log {
         let before = std::mem::replace(&mut self.producers, producers);
         self.producers_known_from = known_from;
         self.producers.keep_ended(&before, self.end);
-        self.producers.expire(now_ms, self.settings.producer_id_expiration_ms);
+        self.producers.expire(now_ms, self.settings.idle_producer_ms());
         Ok(())
     }
 }

@@ -73,6 +73,8 @@ pub struct DownloadJob {
     log_start: Offset,
     chain: TieredObjects,
     refill_epoch: Option<LeaderEpoch>,
+    /// See [`Partition::next_download_step`].
+    first_local_epoch: LeaderEpoch,
     object: DownloadedObject,
     planted: Planted,
 }
@@ -110,7 +112,9 @@ impl DownloadJob {
         if self.log.log_end_offset() < self.chain.head.name.end {
             self.append(&self.empty_last_batch(), now_ms)?;
         }
-        if !self.planted.has(PlantedBug::DownloadWithoutMarkers) {
+        // A mirror fetches the markers from its source. If it has ended since, the next leader aborts the transactions.
+        let is_mirrored = self.log.latest_epoch().unwrap_or(0) < self.first_local_epoch;
+        if !is_mirrored && !self.planted.has(PlantedBug::DownloadWithoutMarkers) {
             self.append(&self.markers(), now_ms)?;
         }
         if !self.planted.has(PlantedBug::DownloadNotFlushed) {
@@ -284,9 +288,12 @@ impl Partition {
     /// The first object that is written replaces all records of the log, unless a refill continues the log. The head completes
     /// the download.
     ///
+    /// The batches of leader epochs below `first_local_epoch` may come from the source of a mirror. That epoch is
+    /// [`LeaderEpoch::MAX`] while the mirror lasts, and 0 for a topic that was never mirrored.
+    ///
     /// # Panics
     /// If another job has the log ([`Self::is_log_taken`]).
-    pub fn next_download_step(&mut self, object: &DownloadedObject) -> DownloadStep {
+    pub fn next_download_step(&mut self, object: &DownloadedObject, first_local_epoch: LeaderEpoch) -> DownloadStep {
         if self.checkpoint_due && self.closed.is_none() {
             return DownloadStep::Checkpoint;
         }
@@ -297,7 +304,7 @@ impl Partition {
         };
         if let Some(stage) = self.stage_without_write(object, log_start, &chain) {
             self.download = stage;
-            return self.next_download_step(object);
+            return self.next_download_step(object, first_local_epoch);
         }
         if self.download == DownloadStage::NotStarted {
             (self.download, self.lost_log_end) = (DownloadStage::Restarting, None);
@@ -313,7 +320,16 @@ impl Partition {
         }
         let log = self.log.take().expect("the caller waits for the running job");
         let (stage, refill_epoch, object, planted) = (self.download, self.refill_epoch, object.clone(), self.planted);
-        DownloadStep::Run(Box::new(DownloadJob { log, stage, log_start, chain, refill_epoch, object, planted }))
+        DownloadStep::Run(Box::new(DownloadJob {
+            log,
+            stage,
+            log_start,
+            chain,
+            refill_epoch,
+            first_local_epoch,
+            object,
+            planted,
+        }))
     }
 
     /// The next stage, if a refill only has to look at `object`. Each result advances, so a refill passes no stage twice.

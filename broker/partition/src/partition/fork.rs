@@ -46,6 +46,7 @@ impl Partition {
             confirmed_epoch: self.confirmed_epoch,
             refused: self.refused.clone(),
             now: self.now,
+            now_ms: self.now_ms,
             high_watermark: self.high_watermark,
             flush_running: self.flush_running,
             is_flush_deferred: self.is_flush_deferred,

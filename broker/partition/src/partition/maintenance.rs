@@ -349,6 +349,22 @@ impl Partition {
         }
     }
 
+    /// Flushes and closes the log so that the next start needs no recovery. Requires that [`Partition::close`] was
+    /// called and that no flush is running: the kernel reports a failed fsync only once, and a second fsync of the
+    /// same files would succeed.
+    ///
+    /// # Errors
+    /// Returns [`LogError::Failed`] if the replica is offline. Also fails if the log cannot be flushed, or its indexes
+    /// and producer state cannot be written.
+    pub fn close_log(&mut self) -> Result<(), LogError> {
+        assert!(self.closed.is_some(), "close() comes before close_log()");
+        assert!(!self.flush_running, "a running flush must be awaited");
+        if self.is_offline() {
+            return Err(LogError::Failed { dir: self.id.topic_partition.to_string().into() });
+        }
+        self.log.get().close_clean()
+    }
+
     /// The flush that [`Self::close_log`] would run, for a caller that flushes many logs together and passes each success to
     /// [`Self::complete_flush`]. Has the same requirements as that call.
     #[cfg(not(test))]

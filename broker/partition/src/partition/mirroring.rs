@@ -6,15 +6,34 @@
 //! and the high watermark treat them like any other write. This module must not contact the source.
 
 use odradek_log::{AppendError as LogAppendError, CountedGaps, LogAppendInfo};
-use odradek_model::{Offset, Timestamp};
+use odradek_model::{LeaderEpoch, Offset, Timestamp};
 use odradek_records::MirroredBatches;
 
 use super::{Acks, Partition};
 use crate::Log;
 use crate::error::{AppendError, LeadershipError};
-use crate::leader::LeaderInput;
+use crate::leader::{Leader, LeaderInput};
 use crate::planted::PlantedBug;
 use crate::waits::{WaitError, WaitToken};
+
+/// The state of a mirror's leader at one moment.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct MirrorPosition {
+    /// The first offset that clients can read.
+    pub log_start: Offset,
+    /// The offset after the last written batch.
+    pub log_end: Offset,
+    /// Records below this offset are committed.
+    pub high_watermark: Offset,
+    /// All transactions below this offset have ended, and their end is committed.
+    pub last_stable_offset: Offset,
+    /// The number of transactions that are open at the log end.
+    pub open_transactions: usize,
+    /// The number of producers that the log remembers.
+    pub producers: usize,
+    /// Whether the ISR is large enough to commit records.
+    pub has_enough_replicas: bool,
+}
 
 /// The batches of one response, which are not written yet.
 #[derive(Clone, Hash, Debug)]
@@ -46,6 +65,28 @@ impl QueuedCopy {
 }
 
 impl Partition {
+    /// The offsets and the producers of a mirror's log. Does not need the log.
+    ///
+    /// # Errors
+    /// Fails if this replica does not lead a mirror in `leader_epoch`.
+    pub fn mirror_position(&self, leader_epoch: LeaderEpoch) -> Result<MirrorPosition, LeadershipError> {
+        let leader = self.mirroring_leader(leader_epoch)?;
+        Ok(MirrorPosition {
+            log_start: self.log_start_offset(),
+            log_end: self.log.log_end_offset(),
+            high_watermark: self.high_watermark,
+            last_stable_offset: self.last_stable_offset(),
+            open_transactions: self.log.open_transaction_count(),
+            producers: self.log.producer_count(),
+            has_enough_replicas: leader.has_enough_in_sync(self.settings.min_insync_replicas),
+        })
+    }
+
+    fn mirroring_leader(&self, leader_epoch: LeaderEpoch) -> Result<&Leader, LeadershipError> {
+        let leader = self.leader(Some(leader_epoch))?;
+        if leader.leadership.input == LeaderInput::Mirror { Ok(leader) } else { Err(LeadershipError::NotLeader) }
+    }
+
     /// Queues the batches of a mirror's source, to be written by [`Self::next_write`]. `token` gets its outcome as after
     /// [`Self::enqueue`] with `acks=all`. The write fails if the log no longer ends where the batches begin.
     ///
@@ -59,10 +100,7 @@ impl Partition {
         now_ms: Timestamp,
     ) -> Result<(), AppendError> {
         if !self.planted.has(PlantedBug::LateSourceResponsesAccepted) {
-            let leader = self.leader(Some(batches.leader_epoch()))?;
-            if leader.leadership.input != LeaderInput::Mirror {
-                return Err(LeadershipError::NotLeader.into());
-            }
+            self.mirroring_leader(batches.leader_epoch())?;
         }
         self.check_append(Acks::All, None)?;
         if self.has_unwritten_batches() {

@@ -14,6 +14,7 @@ use odradek_model::{LeaderEpoch, ObjectName, Offset, Timestamp, TransactionVersi
 use odradek_records::{BatchBuilder, BatchHeader, TransactionMarker};
 use thiserror::Error;
 
+use super::mirror_end::ENDING_COORDINATOR_EPOCH;
 use super::{Elected, Partition, PartitionEffect, ProduceOutcome, Role};
 use crate::Log;
 use crate::planted::PlantedBug;
@@ -73,6 +74,8 @@ enum RestoreWork {
     Producers,
     Markers {
         aborted: Vec<AbortedTransaction>,
+        /// Whether they begin the ending of a mirror.
+        begins_ending: bool,
     },
     Epochs,
 }
@@ -117,9 +120,14 @@ impl RestoreJob {
                 }
             }
             RestoreWork::Producers => log.restore_producers(offset, &decode()?, now_ms)?,
-            RestoreWork::Markers { aborted } => {
+            RestoreWork::Markers { aborted, begins_ending } => {
                 let uploaded = decode()?;
                 let markers = log.producers().filter_map(|producer| lost_marker(&producer, offset, &uploaded, aborted));
+                let lowest_epoch = if *begins_ending { ENDING_COORDINATOR_EPOCH } else { 0 };
+                let markers = markers.map(|marker| TransactionMarker {
+                    coordinator_epoch: marker.coordinator_epoch.max(lowest_epoch),
+                    ..marker
+                });
                 let batches: Vec<_> = markers.map(|marker| (BatchBuilder::marker(marker, now_ms), now_ms)).collect();
                 for appended in log.append_all(batches, *leader_epoch) {
                     appended?;
@@ -238,7 +246,8 @@ impl Partition {
         } else if self.needs_producers() {
             RestoreWork::Producers
         } else {
-            RestoreWork::Markers { aborted: head.map_or_default(|head| head.aborted.clone()) }
+            let aborted = head.map_or_default(|head| head.aborted.clone());
+            RestoreWork::Markers { aborted, begins_ending: self.needs_ending(&elected.leadership) }
         };
         Ok(self.restore_job(work, head))
     }

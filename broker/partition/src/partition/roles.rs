@@ -108,8 +108,8 @@ impl Partition {
     /// it serves requests. The replica of a tiered partition may have to [wait](Self::waits_to_lead) instead.
     ///
     /// # Errors
-    /// Fails if the log has failed, or its removal offset could not be stored. The replica does not lead; call
-    /// [`Self::become_leaderless`] to wake the waiting requests.
+    /// Fails if the log has failed, if its removal offset could not be stored, or if the ending of a mirror could not be
+    /// appended. The replica does not lead; call [`Self::become_leaderless`] to wake the waiting requests.
     pub fn become_leader(
         &mut self,
         leadership: Leadership,
@@ -127,7 +127,7 @@ impl Partition {
         }
         let elected = Elected::new(leadership);
         if self.may_lead(&elected) {
-            if elected.leadership.input == LeaderInput::Producers {
+            if elected.leadership.input == LeaderInput::Producers && !self.needs_ending(&elected.leadership) {
                 self.abort_transactions_with_lost_markers(epochs.0);
             }
             return self.lead(elected.leadership);
@@ -157,6 +157,9 @@ impl Partition {
                 let before = std::mem::replace(role, Role::Idle);
                 let start = self.log.log_end_offset();
                 start_epoch(self.log.get(), &leadership)?;
+                if self.needs_ending(&leadership) {
+                    self.append_ending(leadership.leader_epoch)?;
+                }
                 let mut leader = Leader::new(self.local.id, leadership, start, self.now);
                 if let Role::Leader(before) = before {
                     if self.planted.has(PlantedBug::ProgressKeptOverEpochs) {

@@ -329,6 +329,7 @@ impl Cluster {
             partition_epoch: metadata.partition_epoch,
             unclean_epoch: metadata.leader_epoch,
             input: metadata.input,
+            ended_epoch: None,
             replicas: all_brokers().collect(),
             in_sync: metadata.in_sync.clone(),
             hand_over: metadata.hand_over.clone().map(Box::new),

@@ -328,6 +328,10 @@ impl MemoryLog {
         i64::MAX
     }
 
+    pub fn open_transaction_count(&self) -> usize {
+        0
+    }
+
     pub fn producer_count(&self) -> usize {
         0
     }

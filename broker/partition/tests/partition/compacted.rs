@@ -152,6 +152,7 @@ fn a_record_stays_until_a_later_one_with_its_key_is_fsynced() {
             partition_epoch: 1,
             unclean_epoch: 0,
             input: LeaderInput::Producers,
+            ended_epoch: None,
             replicas,
             in_sync,
             hand_over: None,

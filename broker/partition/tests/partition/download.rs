@@ -33,6 +33,7 @@ struct Download {
     replicas: Replicas,
     state: BucketState,
     objects: Vec<DownloadedObject>,
+    first_local_epoch: LeaderEpoch,
 }
 
 impl Download {
@@ -57,7 +58,7 @@ impl Download {
             log_start: LogStart(log_start),
             objects: Some(TieredObjects { head, end_epoch: -1, is_adopted, ..TieredObjects::default() }),
         };
-        let mut test = Self { replicas: Replicas::new(2, plain(1)), state, objects };
+        let mut test = Self { replicas: Replicas::new(2, plain(1)), state, objects, first_local_epoch: 0 };
         test.publish(BucketPhase::Backup(BackupPhase::Restoring));
         test
     }
@@ -74,7 +75,7 @@ impl Download {
     fn write(&mut self, broker: i32, object: usize) -> usize {
         let (partition, now_ms) = (self.replicas.on(broker), NOW + i64::from(broker));
         for steps in 0..8 {
-            match partition.next_download_step(&self.objects[object]) {
+            match partition.next_download_step(&self.objects[object], self.first_local_epoch) {
                 DownloadStep::Checkpoint => partition.complete_checkpoint(),
                 DownloadStep::Run(job) => partition.complete_download(job.run(now_ms)).1.expect("written"),
                 DownloadStep::Done => return steps,
@@ -159,7 +160,7 @@ fn a_download_is_durable_and_a_restarted_broker_repeats_it() {
 
     let partition = test.replicas.on(0);
     assert_eq!((partition.download_position(), partition.checkpointed_high_watermark()), (Some(3), 22));
-    assert!(matches!(partition.next_download_step(&test.objects[0]), DownloadStep::Checkpoint));
+    assert!(matches!(partition.next_download_step(&test.objects[0], 0), DownloadStep::Checkpoint));
     assert_eq!((partition.log_end_offset(), partition.checkpointed_high_watermark()), (22, 0));
     test.write(0, 0);
     assert_eq!(test.replicas.end(0), 6);
@@ -233,6 +234,24 @@ fn a_refill_continues_a_prefix_of_the_backup_without_its_older_objects() {
         assert!(test.replicas.on(broker).is_downloaded());
     }
     assert_eq!(test.bytes(0), test.bytes(1));
+}
+
+#[test]
+fn the_backup_of_a_mirror_gets_no_markers_before_a_leader_ends_the_mirror() {
+    let mut test = Download::new(0, false);
+    // The mirror is failed over between the two downloads.
+    for (broker, first_local_epoch) in [(0, LeaderEpoch::MAX), (1, MARKER_EPOCH + 1)] {
+        test.first_local_epoch = first_local_epoch;
+        test.write(broker, 0);
+        test.write(broker, 1);
+        assert!(test.replicas.on(broker).is_downloaded());
+        assert_eq!(test.replicas.end(broker), 20);
+    }
+    test.replicas.ended_epoch = Some(MARKER_EPOCH + 1);
+    test.publish(BucketPhase::Backup(BackupPhase::Uploading));
+    let leader = test.replicas.on(0);
+    let aborted = leader.reader().aborted_transactions(0, 20).expect("readable");
+    assert_eq!((aborted.len(), leader.log_end_offset(), leader.producer_count()), (2, 23, 0));
 }
 
 #[test]

@@ -59,6 +59,8 @@ pub(crate) struct Replicas {
     pub(crate) unclean_epoch: Option<LeaderEpoch>,
     /// The input in the next elections.
     pub(crate) input: LeaderInput,
+    /// The first leader epoch after the end of a mirror.
+    pub(crate) ended_epoch: Option<LeaderEpoch>,
     /// Whether a restart opens the log as part of a tiered topic.
     pub(crate) is_tiered: bool,
     compaction: Option<CompactionSettings>,
@@ -143,6 +145,7 @@ impl Replicas {
             settings,
             unclean_epoch: None,
             input: LeaderInput::Producers,
+            ended_epoch: None,
             is_tiered: false,
             compaction,
         };
@@ -196,20 +199,25 @@ impl Replicas {
         partition_epoch: i32,
         in_sync: &[i32],
     ) -> Vec<PartitionEffect> {
+        let (leadership, now) = (self.leadership(epoch, partition_epoch, in_sync), self.now);
+        self.on(leader).set_time_of_day(NOW);
+        self.on(leader).become_leader(leadership, now).expect("leads")
+    }
+
+    pub(crate) fn leadership(&self, epoch: LeaderEpoch, partition_epoch: i32, in_sync: &[i32]) -> Leadership {
         let replicas = (0..self.each.len() as i32).map(id).collect();
         let in_sync = in_sync.iter().copied().map(id).collect();
         let (unclean_epoch, input) = (self.unclean_epoch.unwrap_or(0), self.input);
-        let leadership = Leadership {
+        Leadership {
             leader_epoch: epoch,
             partition_epoch,
             unclean_epoch,
             input,
+            ended_epoch: self.ended_epoch,
             replicas,
             in_sync,
             hand_over: None,
-        };
-        let now = self.now;
-        self.on(leader).become_leader(leadership, now).expect("leads")
+        }
     }
 
     /// One replica becomes follower.

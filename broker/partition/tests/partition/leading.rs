@@ -90,6 +90,7 @@ fn between_role_change_and_settings_the_larger_minimum_is_in_force() {
             partition_epoch,
             unclean_epoch: 0,
             input: LeaderInput::Producers,
+            ended_epoch: None,
             replicas: replicas_of,
             in_sync,
             hand_over: None,

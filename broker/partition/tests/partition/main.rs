@@ -7,6 +7,7 @@ mod following;
 mod hand_over;
 mod harness;
 mod leading;
+mod mirror_end;
 mod mirroring;
 mod readers;
 mod real_disk;

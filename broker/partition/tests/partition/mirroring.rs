@@ -60,6 +60,17 @@ fn all_replicas_keep_a_long_gap_and_none_takes_it_for_compaction() {
 }
 
 #[test]
+fn a_mirror_and_its_followers_accept_a_batch_that_is_larger_than_a_segment() {
+    let mut replicas = mirror();
+    let mut records = Vec::new();
+    batch(30).write_to(&mut records);
+    let batches = MirroredBatches::from_response(&records, 30, 0, 1).expect("valid").expect("complete");
+    assert_eq!(copy(&mut replicas, batches).expect("copied"), 30);
+    replicas.catch_up(1);
+    assert_eq!(replicas.batches(1), [(30, 1)]);
+}
+
+#[test]
 fn the_mirror_learns_when_its_batches_are_committed() {
     let mut replicas = mirror();
     copy(&mut replicas, response(&[0], 0, 1)).expect("copied");

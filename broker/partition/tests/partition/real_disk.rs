@@ -44,6 +44,7 @@ fn become_leader(partition: &mut Partition, leader_epoch: i32) -> Vec<PartitionE
         partition_epoch: leader_epoch,
         unclean_epoch: 0,
         input: LeaderInput::Producers,
+        ended_epoch: None,
         replicas: alone.clone(),
         in_sync: alone,
         hand_over: None,

@@ -32,6 +32,7 @@ fn leadership(leader_epoch: LeaderEpoch, partition_epoch: i32, replicas: i32, in
         partition_epoch,
         unclean_epoch: 0,
         input: LeaderInput::Producers,
+        ended_epoch: None,
         replicas: (0..replicas).map(BrokerId).collect(),
         in_sync: (0..in_sync).map(BrokerId).collect(),
         hand_over: None,

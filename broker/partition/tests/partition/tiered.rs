@@ -329,6 +329,23 @@ fn a_mirror_that_restarts_at_the_tiered_end_leaves_the_markers_to_its_source() {
 }
 
 #[test]
+fn the_end_of_a_mirror_keeps_the_commits_that_the_head_shows_and_then_clears_the_producers() {
+    let mut test = Tiered::new(1);
+    test.follow(2);
+    test.append(first_batch(100, true));
+    let (producer, version) = (ProducerIdAndEpoch { id: 100, epoch: 0 }, TransactionVersion::V1);
+    let commit = TransactionMarker { producer, coordinator_epoch: 0, is_commit: true, version };
+    test.append(BatchBuilder::marker(commit, NOW));
+    test.upload(2);
+    test.replicas.ended_epoch = Some(1);
+    test.elect(1);
+    test.restore(1);
+    let leader = test.replicas.on(1);
+    assert_eq!((leader.last_stable_offset(), leader.producer_count()), (4, 0));
+    assert_eq!(leader.reader().aborted_transactions(2, 4).expect("readable"), []);
+}
+
+#[test]
 fn an_elected_replica_below_the_log_start_needs_no_object() {
     let mut test = Tiered::new(10);
     test.state.log_start = LogStart(8);
@@ -349,6 +366,7 @@ fn only_a_replica_that_may_lead_stores_its_epoch_in_advance() {
             partition_epoch: 1,
             unclean_epoch: 1,
             input: LeaderInput::Producers,
+            ended_epoch: None,
             replicas,
             in_sync,
             hand_over: None,

@@ -124,6 +124,7 @@ impl Replica {
         }
         let isr_before = partition.leadership().map(|led| led.in_sync.clone());
         let changed = changed.map(|settings| simulation::adjusted(TopicSettings::clone(settings)));
+        partition.set_time_of_day(self.context.clock.now_ms());
         let (effects, outcome) = partition.change_role(role_change, changed.as_ref(), now);
         if let Some((before, led)) = isr_before.zip(partition.leadership()) {
             let has_other = |isr: &[BrokerId], than: &[BrokerId]| isr.iter().any(|broker| !than.contains(broker));

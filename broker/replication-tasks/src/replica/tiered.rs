@@ -190,6 +190,7 @@ impl Replica {
         self.with_log(|partition| {
             // The followers' time to fetch begins when the replica leads.
             partition.advance_time(self.context.clock.monotonic());
+            partition.set_time_of_day(self.context.clock.now_ms());
             partition.next_restore_step(head)
         })
     }
@@ -225,8 +226,12 @@ impl Replica {
     }
 
     /// See [`odradek_partition::Partition::next_download_step`]. Blocks.
-    pub(crate) fn next_download_step(self: &Arc<Self>, object: &DownloadedObject) -> DownloadStep {
-        self.with_log(|partition| partition.next_download_step(object))
+    pub(crate) fn next_download_step(
+        self: &Arc<Self>,
+        object: &DownloadedObject,
+        first_local_epoch: LeaderEpoch,
+    ) -> DownloadStep {
+        self.with_log(|partition| partition.next_download_step(object, first_local_epoch))
     }
 
     /// Runs the job of such a step. A failed fsync stops the broker. Blocks.

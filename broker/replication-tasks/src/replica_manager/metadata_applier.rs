@@ -6,8 +6,9 @@ use std::time::Duration;
 
 use odradek_disk::DiskError;
 use odradek_log::{LogError, ReadError};
-use odradek_metadata::{Image, PartitionImage, TopicImage};
+use odradek_metadata::{Image, TopicImage};
 use odradek_model::{LeaderEpoch, TopicIdPartition, TopicPartition, TopicSettings};
+use odradek_partition::RoleChange;
 use odradek_platform::health::VitalThread;
 use odradek_replication::{
     CheckpointReason, LocalReplica, MetadataApplier, PartitionDelta, ReplicaAction, ReplicaTask, TieredDelta,
@@ -277,7 +278,7 @@ impl ReplicaManager {
             if self.is_no_longer_lost(change) {
                 replica.retire_cut_files();
             }
-            self.change_role(replica, change.partition, &change.settings);
+            self.change_role(replica, change.role_change(), &change.settings);
         }
         let is_offline = topic.as_ref().is_some_and(|topic| topic.offline.contains(&change.key.partition));
         UpdatedReplica { replica: replica.cloned(), is_offline, has_stale_checkpoint: false }
@@ -315,11 +316,8 @@ impl ReplicaManager {
     }
 
     /// Changes a replica's role. A failed change is retried later.
-    fn change_role(&self, replica: &Arc<Replica>, partition: &PartitionImage, settings: &TopicSettings) {
-        self.note_role_change(
-            replica,
-            replica.change_role(role_change(self.replicas.id, partition), &self.share_settings(settings)),
-        );
+    fn change_role(&self, replica: &Arc<Replica>, role: RoleChange, settings: &TopicSettings) {
+        self.note_role_change(replica, replica.change_role(role, &self.share_settings(settings)));
     }
 
     /// One copy for consecutive replicas with equal settings. That saves memory, and a cache miss for each partition of a
@@ -354,8 +352,11 @@ impl ReplicaManager {
         let keys = self.failed_role_changes.lock().clone();
         let image = self.replicas.image();
         for key in keys.iter().copied() {
-            match (self.replicas.replica(key), image.partition(key)) {
-                (Some(replica), Some(partition)) => self.change_role(&replica, partition, &replica.settings()),
+            match (self.replicas.replica(key), image.topic_by_id(key.topic), image.partition(key)) {
+                (Some(replica), Some(topic), Some(partition)) => {
+                    let role = role_change(self.replicas.id, topic, key.partition, partition);
+                    self.change_role(&replica, role, &replica.settings());
+                }
                 _ => {
                     self.failed_role_changes.lock().remove(&key);
                 }

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use odradek_model::TopicIdPartition;
 use odradek_partition::{DownloadStep, DownloadedObject, HeadState, Partition, PartitionEffect, RestoreStep};
 use odradek_platform::health::VitalThread;
+use odradek_replication::first_local_epoch;
 use odradek_replication::jobs::RequestedCheckpoints;
 
 use super::ReplicaManager;
@@ -75,8 +76,10 @@ impl ReplicaManager {
     /// # Errors
     /// Fails if the log or the checkpoints cannot be written. The call can be repeated.
     pub fn write_downloaded(&self, replica: &Arc<Replica>, object: &DownloadedObject) -> Result<(), String> {
+        let image = self.replicas.image();
+        let topic = image.topic_by_id(replica.topic_id).ok_or("the topic was deleted meanwhile")?;
         for _ in 0..MAX_RESTORE_STEPS {
-            match replica.next_download_step(object) {
+            match replica.next_download_step(object, first_local_epoch(topic, replica.index)) {
                 DownloadStep::Checkpoint => self.write_checkpoints_for(replica)?,
                 DownloadStep::Run(job) => replica.run_download(*job).map_err(|error| error.to_string())?,
                 DownloadStep::Done => return Ok(()),

@@ -96,7 +96,7 @@ impl TestBroker {
         let local = LocalBroker { id: LOCAL, replica_lag_time_max_ms: 1_000, brokers: Arc::new(NoBrokers) };
         let id = NamedPartition { id: key.topic, topic_partition };
         let mut partition = Partition::new(id, local, PartitionSettings::new(&settings), log, 0);
-        partition.change_role(role_change(LOCAL, assigned), None, MonotonicTime(0)).1.unwrap();
+        partition.change_role(role_change(LOCAL, topic, 0, assigned), None, MonotonicTime(0)).1.unwrap();
         for number in 0..RECORDS {
             let mut batch = BatchBuilder::new(BatchOptions::default());
             batch.append(NOW_MS, Some(b"key"), Some(&[7; 100]), &[]);
@@ -297,7 +297,8 @@ fn a_follower_stores_the_log_start_that_its_own_retention_has_raised() {
     let replica = Arc::clone(&broker.replica);
     let mut assigned = PartitionImage::clone(broker.image.partition(replica.key()).unwrap());
     (assigned.replicas, assigned.leader, assigned.leader_epoch) = (vec![LOCAL, BrokerId(2)], Some(BrokerId(2)), 1);
-    broker.partition.change_role(role_change(LOCAL, &assigned), None, MonotonicTime(0)).1.unwrap();
+    let topic = broker.image.topic_by_id(replica.key().topic).unwrap();
+    broker.partition.change_role(role_change(LOCAL, topic, 0, &assigned), None, MonotonicTime(0)).1.unwrap();
     apply_retention(&mut broker, &replica, 2 * NOW_MS).unwrap();
     assert_eq!(broker.steps[..2], ["changed", "request checkpoints"]);
 }

@@ -89,6 +89,32 @@ fn paused_retention_lifts_all_limits_that_delete_records_except_in_internal_topi
 }
 
 #[test]
+fn copied_retention_begins_only_when_the_topic_becomes_writable() {
+    let in_state = |state| {
+        let (mirror_id, source_topic_id) = (topic_id(1), topic_id(2));
+        let settings = [("retention.ms".to_owned(), "5".to_owned())].into();
+        let record = odradek_metadata::records::MirroredTopicRecord {
+            topic_id: topic_id(7),
+            mirror_id,
+            source_topic_id,
+            state,
+            settings,
+            ..Default::default()
+        };
+        [Record::from(record)]
+    };
+    let limits = |before: &Image, after: &Image| {
+        let settings = MetadataDelta::new(LOCAL, before, after, &defaults()).changes[0].settings.clone();
+        (settings.retention_ms, settings.local_retention_ms())
+    };
+    let (copying, promoted) = (5, 8);
+    let writable = orders();
+    let read_only = changed(&writable, in_state(copying));
+    assert_eq!(limits(&writable, &read_only), (None, Some(5)));
+    assert_eq!(limits(&read_only, &changed(&read_only, in_state(promoted))), (Some(5), Some(5)));
+}
+
+#[test]
 fn a_new_tiered_state_reaches_only_local_replicas_and_changes_no_role() {
     let before = orders();
     let after = changed(&before, [TieredTopicRecord { topic_id: topic_id(7), is_enabled: true }.into()]);

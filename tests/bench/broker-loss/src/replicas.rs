@@ -99,6 +99,7 @@ fn update_replica(
                     partition_epoch,
                     unclean_epoch: 0,
                     input: LeaderInput::Producers,
+                    ended_epoch: None,
                     replicas,
                     in_sync,
                     hand_over: None,

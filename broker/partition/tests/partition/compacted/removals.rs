@@ -45,6 +45,7 @@ fn with_removed_tombstone() -> Replicas {
         partition_epoch: 2,
         unclean_epoch: 0,
         input: LeaderInput::Producers,
+        ended_epoch: None,
         replicas: both.clone(),
         in_sync: both,
         hand_over: None,
