@@ -285,7 +285,8 @@ fn hold_records(
     Some(start.0)
 }
 
-/// Returns the log end and the last stable offset of a leader, and asks for the upload of the records.
+/// Returns the log end and the last stable offset of a leader, and asks for the upload of the records. The cut of a mirror ends
+/// at its last stable offset.
 fn note_end(
     context: &Context,
     holds: &Holds,
@@ -300,8 +301,15 @@ fn note_end(
     let (end, stable, needs_upload) = replica.inspect(|partition| {
         let state = partition.bucket_state().filter(|_| !partition.is_closed())?;
         let end = partition.leadership().filter(|led| led.leader_epoch == epoch).map(|_| partition.log_end_offset())?;
+        let (end, stable) = if replica.settings().mirror_phase.has_source_producers() {
+            // An unreachable source may never end its transaction. All that the log has compacted was stable once.
+            let stable = partition.last_stable_offset().max(replica.compacted_end()).min(end);
+            (stable, stable)
+        } else {
+            (end, partition.last_stable_offset())
+        };
         let needs_upload = end > state.tiered_end() || state.effective_start(partition.local_start()) > state.log_start;
-        Some((end, partition.last_stable_offset(), needs_upload))
+        Some((end, stable, needs_upload))
     })?;
     // The last stable offset of a new leader may still lag behind what it has compacted as a follower.
     holds.limit_compaction(cut_id, &replica, stable.max(replica.compacted_end()));

@@ -51,6 +51,8 @@ pub struct ChainEnd {
     end: Offset,
     producers: ProducerSnapshot,
     open: Vec<(ProducerId, Offset)>,
+    /// The source's aborts are kept if their markers lie below this offset.
+    aborts_end: Offset,
 }
 
 impl ChainEnd {
@@ -65,7 +67,14 @@ impl ChainEnd {
         let previous = ObjectName { end: first.base, id: earlier.last().map_or(0, |last| last.name.id), ..first };
         let commits = Planted::<PlantedBug>::default().has(PlantedBug::CutCommitsOpenTransactions);
         let open = producers.open_transactions().filter(|_| !commits).collect();
-        Self { key, previous, list: earlier, end, producers, open }
+        Self { key, previous, list: earlier, end, producers, open, aborts_end: end }
+    }
+
+    /// Keeps the outcomes of the transactions that are open at the end, instead of aborting them. A mirror's cut needs this:
+    /// it ends at the last stable offset, and the restored mirror fetches the real markers.
+    #[must_use]
+    pub fn keeping_outcomes(self) -> Self {
+        Self { open: Vec::new(), aborts_end: Offset::MAX, ..self }
     }
 
     /// The offset at which the next object begins; `None` once the chain has reached the cut.
@@ -87,7 +96,8 @@ impl ChainEnd {
             end_epoch = if batch.header.next_offset() == end { batch.header.partition_leader_epoch } else { -1 };
         }
         // The source ends each open transaction above the cut, and the restored log aborts it right at the cut.
-        let ended = state.aborted.iter().copied().filter(|one| one.last_offset < self.end && one.first_offset < end);
+        let ended =
+            state.aborted.iter().copied().filter(|one| one.last_offset < self.aborts_end && one.first_offset < end);
         let open = self.open.iter().filter(|(_, first)| *first < end).map(|&(producer_id, first_offset)| {
             AbortedTransaction { producer_id, first_offset, last_offset: self.end, last_stable_offset: first_offset }
         });

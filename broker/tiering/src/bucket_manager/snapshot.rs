@@ -315,7 +315,8 @@ fn next_record(rest: &mut &[u8]) -> Result<Option<Record>, String> {
     // No snapshot contains these records, each of which would change any number of partitions.
     let changes_many = match &record.body {
         RecordBody::ControllerChange(change) => !change.excluded_voters.is_empty(),
-        body => matches!(body, RecordBody::TieredTopic(_)),
+        RecordBody::TieredTopic(_) | RecordBody::MirrorSyncPoint(_) | RecordBody::RecheckMirrors(_) => true,
+        _ => false,
     };
     if changes_many {
         Err(format!("it contains an unexpected record {}", record.body.name()))

@@ -116,6 +116,17 @@ async fn a_chain_ends_at_any_cut_and_aborts_the_transaction_that_is_open_there()
 }
 
 #[tokio::test]
+async fn the_cut_of_a_mirror_keeps_the_commit_of_a_transaction_that_reaches_beyond_it() {
+    for phase in PHASES {
+        let source = source_with_cut(phase, 25);
+        source.upload_with_cut("old", 3, Some((200, Some(CutEnd { end: 25, stable: 25 }))));
+        let (state, _) = restore(&source).await;
+        let (offsets, aborted) = read_chain(&source, &state).await;
+        assert_eq!((offsets.last(), aborted.concat()), (Some(&24), Vec::new()), "{phase:?}");
+    }
+}
+
+#[tokio::test]
 async fn only_a_lost_object_below_the_cut_is_a_loss() {
     for phase in PHASES {
         let source = source_with_cut(phase, 8);

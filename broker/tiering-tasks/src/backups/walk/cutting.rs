@@ -51,6 +51,9 @@ impl Walk<'_> {
         let base = if earlier.last().is_some() { first.name.base } else { first.name.base.max(old.log_start.0) };
         let key = self.target.map_or(partition.key, |target| target.key(partition.key));
         let mut chain = ChainEnd::new(key, ObjectName { base, ..first.name }, earlier, end, producers);
+        if stable == end {
+            chain = chain.keeping_outcomes();
+        }
         let (mut first_new, mut objects) = (None, TieredObjects { is_adopted: false, ..objects });
         while let Some(base) = chain.next_base() {
             let is_last = base >= last_source.footer.entry.name.base;
