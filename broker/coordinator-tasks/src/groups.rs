@@ -232,6 +232,7 @@ impl GroupCoordinators {
             | GroupRequest::EndTransaction(_)
             | GroupRequest::Leave(_)
             | GroupRequest::DeleteGroup(_)
+            | GroupRequest::CopyOffsets(_)
             | GroupRequest::LowerOffsets(_)
             | GroupRequest::DeleteOffsets(_) => true,
             // A first JoinGroup only returns a member id. For a new group it waits for the group's first record.

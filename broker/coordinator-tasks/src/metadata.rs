@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use odradek_coordinator::ClusterMetadata;
-use odradek_metadata::Image;
+use odradek_coordinator::{ClusterMetadata, TopicMirror};
 use odradek_metadata::setting_values::BrokerLayers;
+use odradek_metadata::{Image, MirrorState};
 use odradek_model::{BrokerId, GROUP_SETTINGS, Offset, RETENTION_PAUSED, TopicId};
 
 /// Coordinators keep their image, and with it the old state of each partition that has changed since. After the start of a
@@ -24,11 +24,11 @@ impl MetadataChange {
     /// `None` if the coordinators of `broker` would read the same from both images, as after a change of leaders or ISRs.
     /// The exception is an election while many partitions lack a leader, after which the old image is worth freeing.
     pub fn between(before: &Image, after: &Arc<Image>, broker: BrokerId) -> Option<Self> {
-        let changed = after.topics_changed_since(before).into_iter().filter_map(|id| {
-            match (before.topic_by_id(id), after.topic_by_id(id)) {
-                (Some(old), Some(new)) if old.partitions.len() == new.partitions.len() => None,
-                (old, new) => Some(new.or(old)?.name.as_str().into()),
-            }
+        let changed = after.topics_changed_since(before);
+        let have_mirrors_changed = changed.iter().any(|id| topic_mirror(before, *id) != topic_mirror(after, *id));
+        let changed = changed.into_iter().filter_map(|id| match (before.topic_by_id(id), after.topic_by_id(id)) {
+            (Some(old), Some(new)) if old.partitions.len() == new.partitions.len() => None,
+            (old, new) => Some(new.or(old)?.name.as_str().into()),
         });
         let topics: Vec<_> = changed.collect();
         let group_defaults = dynamic_group_defaults(after, broker);
@@ -37,6 +37,7 @@ impl MetadataChange {
         let leaderless = before.leaderless_count();
         let frees_memory = leaderless >= MANY_LEADERLESS_PARTITIONS && after.leaderless_count() < leaderless;
         let is_changed = !topics.is_empty()
+            || have_mirrors_changed
             || frees_memory
             || restore_stage(before) != restore_stage(after)
             || after.group_settings_changed_since(before)
@@ -47,6 +48,15 @@ impl MetadataChange {
             topics,
         })
     }
+}
+
+fn topic_mirror(image: &Image, id: TopicId) -> Option<TopicMirror<'_>> {
+    let mirror = image.topic_by_id(id)?.mirror.as_ref().filter(|mirror| mirror.state.is_read_only())?;
+    Some(TopicMirror {
+        id: mirror.mirror_id,
+        source_cluster_id: &mirror.source_cluster_id,
+        is_copying: matches!(mirror.state, MirrorState::Copying | MirrorState::Mirroring | MirrorState::Promoting),
+    })
 }
 
 /// The defaults for groups among the dynamic settings of a broker, by the names of the group settings.
@@ -86,6 +96,10 @@ impl ClusterMetadata for ImageMetadata {
     fn group_config(&self, group: &str, name: &str) -> Option<&str> {
         let own = self.image.group_settings(group).and_then(|settings| settings.get(name));
         own.or_else(|| self.group_defaults.get(name)).map(String::as_str)
+    }
+
+    fn topic_mirror(&self, id: TopicId) -> Option<TopicMirror<'_>> {
+        topic_mirror(&self.image, id)
     }
 
     fn is_restoring(&self) -> bool {

@@ -11,6 +11,7 @@
 
 mod accounts;
 mod commit;
+mod copied_offsets;
 mod deletion;
 mod describing;
 mod expiry;
@@ -378,6 +379,7 @@ impl GroupCoordinator {
             GroupRequest::Fetch(request) => self.fetch(token, request),
             GroupRequest::DeleteGroup(request) => self.delete_group(token, &request),
             GroupRequest::DeleteOffsets(request) => self.delete_offsets(token, &request),
+            GroupRequest::CopyOffsets(request) => self.copy_offsets(token, &request),
             GroupRequest::LowerOffsets(_) => self.lower_restored_offsets(token),
         }
     }

@@ -138,6 +138,12 @@ impl Refusal {
         message.truncate(message.floor_char_boundary(MAX_MESSAGE_BYTES));
         Self { error, message: Some(message) }
     }
+
+    /// For the rejection of a mirror's copy: whether the reason is that clients of this cluster use the group, possibly as a
+    /// group of another type. A repetition would not help then.
+    pub fn is_used_here(&self) -> bool {
+        matches!(self.error, GroupError::NonEmptyGroup | GroupError::GroupIdNotFound)
+    }
 }
 
 impl From<GroupError> for Refusal {

@@ -24,6 +24,7 @@ mod group;
 mod heartbeat_interval;
 mod job;
 mod messages;
+mod mirror_mark;
 mod modern;
 mod partitions;
 mod planted;
@@ -49,11 +50,11 @@ pub use error::{GroupError, Refusal};
 pub use heartbeat_interval::MemberCount;
 pub use job::{Job, JobResult};
 pub use messages::{
-    ChangeShareOffsets, ConsumerHeartbeat, ConsumerHeartbeatResponse, DeleteGroup, DeletedOffsets, Endpoint,
-    EndpointPartitions, Endpoints, FetchedOffset, GroupRequest, GroupResponse, Heartbeat, JoinGroup, JoinGroupResponse,
-    JoinedMember, LeaveGroup, LeaveGroupResponse, LowerRestoredOffsets, MemberIdentity, OffsetCommit,
-    OffsetCommitResponse, OffsetDelete, OffsetDeleteResponse, OffsetFetch, OffsetFetchResponse, OffsetsChange,
-    PartitionCommit, Protocol, Requester, ShareHeartbeat, Status, StatusCode, StreamsHeartbeat,
+    ChangeShareOffsets, ConsumerHeartbeat, ConsumerHeartbeatResponse, CopyOffsets, DeleteGroup, DeletedOffsets,
+    Endpoint, EndpointPartitions, Endpoints, FetchedOffset, GroupRequest, GroupResponse, Heartbeat, JoinGroup,
+    JoinGroupResponse, JoinedMember, LeaveGroup, LeaveGroupResponse, LowerRestoredOffsets, MemberIdentity,
+    OffsetCommit, OffsetCommitResponse, OffsetDelete, OffsetDeleteResponse, OffsetFetch, OffsetFetchResponse,
+    OffsetsChange, PartitionCommit, Protocol, Requester, ShareHeartbeat, Status, StatusCode, StreamsHeartbeat,
     StreamsHeartbeatResponse, SyncGroup, SyncGroupResponse, TopicCommit, TopicCommitResult, TopicFetch, TopicOffsets,
     TopicPermissions, TxnOffsetCommit, TypedRequest,
 };

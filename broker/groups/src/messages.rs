@@ -13,7 +13,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 pub use consumer::{ConsumerHeartbeat, ConsumerHeartbeatResponse, Requester, TopicPermissions};
 pub(crate) use errors::{fetch_error, join_error, offset_delete_error, refused_commit, sync_error, with_error};
-use odradek_model::{LeaderEpoch, Offset, ProducerIdAndEpoch, TopicId, TopicIdPartition};
+use odradek_model::{LeaderEpoch, MirrorId, Offset, ProducerIdAndEpoch, TopicId, TopicIdPartition};
 use odradek_records::TransactionMarker;
 pub(crate) use sender::Sender;
 pub use share::{ChangeShareOffsets, OffsetsChange, ShareHeartbeat};
@@ -95,6 +95,8 @@ requests! {
     DeleteGroup(DeleteGroup) -> Option<GroupError>,
     /// OffsetDelete.
     DeleteOffsets(OffsetDelete) -> OffsetDeleteResponse,
+    /// A mirror's copy of the offsets of one group.
+    CopyOffsets(CopyOffsets) -> Result<(), Refusal>,
     /// A step of a cluster's restore, for all groups of the partition. `None` is success.
     LowerOffsets(LowerRestoredOffsets) -> Option<GroupError>,
 }
@@ -473,6 +475,20 @@ pub struct OffsetDeleteResponse {
     pub error: Option<GroupError>,
     /// Topic, partition and outcome, in the order of the request; empty on an error.
     pub topics: Vec<(Arc<str>, DeletedOffsets)>,
+}
+
+/// Stores the offsets that a group has at the source of a mirror, and creates an empty classic group if necessary.
+///
+/// Nothing is stored for a group with members. An offset is left out if the mirror is not copying its topic, or if a client has
+/// committed it while the topic was mirrored or has it in an open transaction. The other offsets are stored nevertheless, and
+/// the response is a [`Refusal`] with the reason.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct CopyOffsets {
+    /// The group.
+    pub group_id: Arc<str>,
+    pub mirror_id: MirrorId,
+    /// The offsets. Their leader epochs are ignored.
+    pub topics: Vec<TopicCommit>,
 }
 
 /// Lowers each committed offset that lies above the end of its restored partition. Fails unless a restore is running.

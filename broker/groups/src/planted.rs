@@ -48,6 +48,8 @@ pub enum PlantedBug {
     LostTasksNotRepeated,
     /// A share group gets state for the new partitions of a topic only while a member is subscribed to that topic.
     PartitionsAddedOnlyForMembers,
+    /// A mirror's copy replaces the offsets that a client of this cluster has committed, or resets a queue that has had workers.
+    CopyOverwritesClient,
 }
 
 /// The planted bug that is switched on, if any.

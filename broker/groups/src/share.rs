@@ -3,6 +3,7 @@
 //! partitions for which they have state. The share coordinators store the state itself.
 
 mod assignment;
+mod copied_starts;
 mod description;
 mod full_coordinator;
 mod group;

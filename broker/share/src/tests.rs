@@ -5,6 +5,7 @@
 mod accounts;
 mod delays;
 mod deliveries;
+mod gaps;
 mod histories;
 mod lifecycle;
 mod log;

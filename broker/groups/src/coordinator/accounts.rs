@@ -59,6 +59,7 @@ impl Accounts {
             GroupRequest::Join(request) => (&request.group_id, true),
             GroupRequest::Commit(request) => (&request.group_id, false),
             GroupRequest::CommitInTransaction(request) => (&request.group_id, false),
+            GroupRequest::CopyOffsets(request) => (&request.group_id, false),
             GroupRequest::ShareOffsets(request) => (&request.group_id, false),
             _ => request
                 .sender()
@@ -89,7 +90,7 @@ pub(super) fn is_rejection(response: &GroupResponse) -> bool {
         GroupResponse::Commit(commit) | GroupResponse::CommitInTransaction(commit) => {
             commit.topics.iter().flat_map(|topic| &topic.partitions).all(|(_, error)| error.is_some())
         }
-        GroupResponse::ShareOffsets(outcome) => outcome.is_err(),
+        GroupResponse::ShareOffsets(outcome) | GroupResponse::CopyOffsets(outcome) => outcome.is_err(),
         _ => matches!(response.heartbeat_outcome(), Some(Err(_))),
     }
 }

@@ -18,6 +18,7 @@ use crate::messages::{
     FetchedOffset, GroupRequest, GroupResponse, OffsetCommit, OffsetCommitResponse, OffsetFetch, OffsetFetchResponse,
     PartitionCommit, TopicCommit, TopicCommitResult, TopicOffsets, fetch_error, refused_commit,
 };
+use crate::mirror_mark::MirrorMark;
 use crate::records::{CommittedOffset, MAX_KEY_TEXT};
 use crate::status::ClassicState;
 
@@ -59,9 +60,12 @@ impl GroupCoordinator {
         let mut changes = Vec::new();
         let mut response = OffsetCommitResponse { topics: Vec::with_capacity(request.topics.len()) };
         for topic in request.topics {
+            let mirror_mark = self.metadata.as_deref().and_then(|all| MirrorMark::of_client(all, topic.topic_id));
+            // The version of the record that contains an expiry time has no tagged fields.
+            let expire_timestamp = request.expire_timestamp.filter(|_| mirror_mark.is_none());
             let mut partitions = Vec::with_capacity(topic.partitions.len());
             for partition in &topic.partitions {
-                let error = self.check_partition(&topic.topic, partition, request.expire_timestamp.is_some());
+                let error = self.check_partition(&topic.topic, partition, expire_timestamp.is_some());
                 partitions.push((partition.partition, error));
                 if error.is_none() {
                     changes.push(JournalChange::Offset {
@@ -73,8 +77,9 @@ impl GroupCoordinator {
                             leader_epoch: partition.leader_epoch.max(-1),
                             metadata: partition.metadata.clone().unwrap_or_else(|| Arc::from("")),
                             commit_timestamp: self.wall_ms,
-                            expire_timestamp: request.expire_timestamp,
+                            expire_timestamp,
                             topic_id: topic.topic_id,
+                            mirror_mark,
                         }),
                     });
                 }
@@ -88,28 +93,40 @@ impl GroupCoordinator {
         if changes.is_empty() {
             return self.reply(token, response_of(response));
         }
+        match self.admit_offsets(request.group_id, &mut changes, request.producer.is_some()) {
+            Ok(()) => _ = self.append_for(request.producer, changes, Completion::Reply(token, response_of(response))),
+            Err(error) => self.reply(token, response_of(refused_commit(request.topics, error))),
+        }
+    }
+
+    /// Checks the limits for offsets that the caller appends next, and creates their group if it is missing.
+    pub(super) fn admit_offsets(
+        &mut self,
+        id: &Arc<str>,
+        changes: &mut Vec<JournalChange>,
+        is_transactional: bool,
+    ) -> Result<(), GroupError> {
         let size = |changes: &[JournalChange]| changes.iter().map(JournalChange::approximate_bytes).sum::<usize>();
-        let mut bytes = size(&changes);
+        let mut bytes = size(changes);
         if bytes >= MIN_DEDUPLICATED_BYTES {
-            keep_last_of_each_partition(&mut changes);
-            bytes = size(&changes);
+            keep_last_of_each_partition(changes);
+            bytes = size(changes);
         }
         if bytes > MAX_COMMIT_BYTES {
-            return self.reply(token, response_of(refused_commit(request.topics, GroupError::UnknownServerError)));
+            return Err(GroupError::UnknownServerError);
         }
         if !self.bytes_in_flight.admits(bytes) {
-            return self.reply(token, response_of(refused_commit(request.topics, GroupError::JournalBusy)));
+            return Err(GroupError::JournalBusy);
         }
-        if !self.reserve_for_offsets(request.group_id, &changes, request.producer.is_some()) {
-            return self.reply(token, response_of(refused_commit(request.topics, GroupError::MemoryLimitReached)));
+        if !self.reserve_for_offsets(id, changes, is_transactional) {
+            return Err(GroupError::MemoryLimitReached);
         }
-        if !self.groups.contains_key(request.group_id) {
-            // A consumer without group management: its first offset creates the group.
-            let group = ClassicGroup::new(Arc::clone(request.group_id), self.wall_ms);
-            self.groups.insert(Arc::clone(request.group_id), group.into());
+        if !self.groups.contains_key(id) {
+            // A mirror, or a consumer without group management: its first offset creates the group.
+            self.groups.insert(Arc::clone(id), ClassicGroup::new(Arc::clone(id), self.wall_ms).into());
         }
-        self.store_account(request.group_id);
-        self.append_for(request.producer, changes, Completion::Reply(token, response_of(response)));
+        self.store_account(id);
+        Ok(())
     }
 
     fn check_commit(&mut self, request: &OffsetCommit) -> Result<(), GroupError> {
@@ -132,12 +149,16 @@ impl GroupCoordinator {
 
     fn check_partition(&self, topic: &str, partition: &PartitionCommit, with_expiry: bool) -> Option<GroupError> {
         let metadata = partition.metadata.as_deref().unwrap_or("");
-        if metadata.encode_utf16().count() > self.settings.offset_metadata_max_size {
+        if self.is_metadata_too_large(metadata) {
             return Some(GroupError::OffsetMetadataTooLarge);
         }
         // The record stores these strings with int16 lengths.
         let too_long = topic.len() > MAX_KEY_TEXT || (with_expiry && metadata.len() > MAX_KEY_TEXT);
         too_long.then_some(GroupError::UnknownServerError)
+    }
+
+    pub(super) fn is_metadata_too_large(&self, metadata: &str) -> bool {
+        metadata.encode_utf16().count() > self.settings.offset_metadata_max_size
     }
 
     pub(super) fn fetch(&mut self, token: RequestToken, request: OffsetFetch) {

@@ -13,6 +13,7 @@ use odradek_coordinator::ClusterMetadata;
 use odradek_model::TopicId;
 use tracing::info;
 
+use super::journal_change::JournalChange;
 use super::journalling::Completion;
 use super::offset_value::OffsetValue;
 use super::tombstones::Tombstones;
@@ -194,14 +195,30 @@ impl GroupCoordinator {
                     continue;
                 }
                 let Some(offset) = value.latest() else { continue };
-                if !group.is_subscribed(topic) && self.is_expired(group, offset) {
-                    batch.add_offset(id, topic, *partition);
-                } else {
+                if group.is_subscribed(topic) || !self.is_expired(group, offset) || self.is_mirrored(offset) {
                     have_all_expired = false;
+                } else if let Some(renewed) = self.renew_after_mirroring(offset) {
+                    let (group, topic, partition) = (Arc::clone(id), Arc::clone(topic), *partition);
+                    batch.add_renewal(JournalChange::Offset { group, topic, partition, value: Some(renewed) });
+                    have_all_expired = false;
+                } else {
+                    batch.add_offset(id, topic, *partition);
                 }
             }
         }
         have_all_expired
+    }
+
+    /// The members that keep the offsets of a mirrored topic alive are in another cluster.
+    fn is_mirrored(&self, offset: &CommittedOffset) -> bool {
+        self.metadata.as_ref().is_some_and(|metadata| metadata.topic_mirror(offset.topic_id).is_some())
+    }
+
+    /// A mirror does not rewrite an unchanged offset, so the offset of an idle partition can be months old at a failover. When
+    /// an offset from the time of a mirror would expire, it therefore loses its mark and gets one more period of retention.
+    fn renew_after_mirroring(&self, offset: &CommittedOffset) -> Option<CommittedOffset> {
+        let is_renewed = offset.mirror_mark.is_some() && self.metadata.as_ref()?.topic_name(offset.topic_id).is_some();
+        is_renewed.then(|| CommittedOffset { commit_timestamp: self.wall_ms, mirror_mark: None, ..offset.clone() })
     }
 
     fn is_expired(&self, group: &Group, offset: &CommittedOffset) -> bool {

@@ -9,7 +9,7 @@ use odradek_coordinator::JournalRecord;
 use crate::records::{CommittedOffset, encode_offset_value, group_key, offset_key};
 
 /// A new value for one key of the journal.
-#[derive(Clone)]
+#[derive(Clone, Debug)]
 pub(super) enum JournalChange {
     Offset { group: Arc<str>, topic: Arc<str>, partition: i32, value: Option<CommittedOffset> },
     Group { group: Arc<str>, value: Option<Bytes> },

@@ -80,7 +80,7 @@ impl GroupCoordinator {
         if id.trim().is_empty() || id.len() > MAX_KEY_TEXT {
             return self.reply(token, GroupResponse::ShareOffsets(Err(GroupError::InvalidGroupId.into())));
         }
-        let may_create = matches!(request.change, OffsetsChange::Reset(_));
+        let may_create = matches!(request.change, OffsetsChange::Reset(_) | OffsetsChange::Copy { .. });
         self.route(&id, token, request.into(), may_create, |this, id| this.new_share_group(id));
     }
 

@@ -10,6 +10,7 @@ mod consumer_script;
 mod journal;
 mod large_state;
 mod limits;
+mod mirrors;
 mod property;
 mod restore;
 mod script;

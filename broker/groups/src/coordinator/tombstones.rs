@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 //! Collects the tombstones for one append. Each key occurs only once, and the total size is bounded and known before
-//! the tombstones are encoded.
+//! the tombstones are encoded. The expiry adds the offsets that it renews instead of deleting them.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -17,6 +17,7 @@ const BYTES_PER_TOMBSTONE: usize = 17;
 #[derive(Debug, Default)]
 pub(super) struct Tombstones {
     keys: BTreeSet<RecordKey>,
+    renewals: Vec<JournalChange>,
     bytes: usize,
 }
 
@@ -33,19 +34,25 @@ impl Tombstones {
         }
     }
 
+    /// The batch must not also contain a tombstone for this key.
+    pub(super) fn add_renewal(&mut self, change: JournalChange) {
+        self.bytes += change.approximate_bytes();
+        self.renewals.push(change);
+    }
+
     pub(super) fn bytes(&self) -> usize {
         self.bytes
     }
 
     pub(super) fn is_empty(&self) -> bool {
-        self.keys.is_empty()
+        self.keys.is_empty() && self.renewals.is_empty()
     }
 
     pub(super) fn is_full(&self) -> bool {
         self.bytes >= MAX_BATCH_BYTES
     }
 
-    /// The tombstones of offsets, then those of groups.
+    /// The renewals, the tombstones of offsets, and then those of groups.
     pub(super) fn into_changes(self) -> Vec<JournalChange> {
         let change = |key| match key {
             RecordKey::Offset { group, topic, partition } => {
@@ -53,6 +60,6 @@ impl Tombstones {
             }
             RecordKey::Group { group } => JournalChange::Group { group, value: None },
         };
-        self.keys.into_iter().map(change).collect()
+        self.renewals.into_iter().chain(self.keys.into_iter().map(change)).collect()
     }
 }

@@ -76,6 +76,7 @@ impl GroupRequest {
             Self::Fetch(_) => GroupResponse::Fetch(fetch_error(error)),
             Self::DeleteGroup(_) => GroupResponse::DeleteGroup(Some(error)),
             Self::DeleteOffsets(_) => GroupResponse::DeleteOffsets(offset_delete_error(error)),
+            Self::CopyOffsets(_) => GroupResponse::CopyOffsets(Err(error.into())),
             Self::LowerOffsets(_) => GroupResponse::LowerOffsets(Some(error)),
         }
     }
@@ -126,6 +127,7 @@ pub(crate) fn with_error(response: GroupResponse, error: GroupError) -> GroupRes
         GroupResponse::Fetch(_) => GroupResponse::Fetch(fetch_error(error)),
         GroupResponse::DeleteGroup(_) => GroupResponse::DeleteGroup(Some(error)),
         GroupResponse::DeleteOffsets(_) => GroupResponse::DeleteOffsets(offset_delete_error(error)),
+        GroupResponse::CopyOffsets(_) => GroupResponse::CopyOffsets(Err(error.into())),
         GroupResponse::LowerOffsets(_) => GroupResponse::LowerOffsets(Some(error)),
     }
 }

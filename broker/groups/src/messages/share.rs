@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use odradek_model::{Offset, TopicId, TopicIdPartition};
+use odradek_model::{MirrorId, Offset, TopicId, TopicIdPartition};
 
 use super::sender::Sender;
 
@@ -53,6 +53,9 @@ pub struct ChangeShareOffsets {
 pub enum OffsetsChange {
     /// New start offsets of partitions that exist. Creates the group if necessary.
     Reset(BTreeMap<TopicIdPartition, Offset>),
+    /// Like a reset, with the start offsets at the source of a mirror. Skips the partitions whose start has not changed since the
+    /// last copy. Fails if the mirror is not copying one of the topics, or if a worker has joined while they were mirrored.
+    Copy { mirror_id: MirrorId, starts: BTreeMap<TopicIdPartition, Offset> },
     /// Deletes the state of these topics, as far as there is any.
     Delete(BTreeSet<TopicId>),
 }
@@ -61,7 +64,9 @@ impl OffsetsChange {
     /// The nodes of a map are at least half full.
     pub(super) fn approximate_bytes(&self) -> usize {
         match self {
-            Self::Reset(starts) => 2 * starts.len() * size_of::<(TopicIdPartition, Offset)>(),
+            Self::Reset(starts) | Self::Copy { starts, .. } => {
+                2 * starts.len() * size_of::<(TopicIdPartition, Offset)>()
+            }
             Self::Delete(topics) => 2 * topics.len() * size_of::<TopicId>(),
         }
     }

@@ -9,6 +9,7 @@ use odradek_coordinator::{RecordReader, RecordWriter};
 use odradek_model::{LeaderEpoch, Offset, Timestamp, TopicId};
 
 use super::{RecordError, version};
+use crate::mirror_mark::{MIRROR_TAG, MirrorMark};
 
 const TYPE: i16 = 1;
 const WHAT: &str = "offset commit value";
@@ -26,6 +27,8 @@ pub(crate) struct CommittedOffset {
     pub(crate) expire_timestamp: Option<Timestamp>,
     /// Zero if unknown.
     pub(crate) topic_id: TopicId,
+    /// Set if the offset was stored while its topic was mirrored. Such an offset has no `expire_timestamp`.
+    pub(crate) mirror_mark: Option<MirrorMark>,
 }
 
 pub(crate) fn offset_key(group: &str, topic: &str, partition: i32) -> Bytes {
@@ -52,13 +55,16 @@ pub(crate) fn encode_offset_value(value: &CommittedOffset) -> Bytes {
     writer.i32(value.leader_epoch);
     writer.compact_text(&value.metadata);
     writer.i64(value.commit_timestamp);
-    if value.topic_id.is_zero() {
-        writer.unsigned_varint(0);
-    } else {
-        writer.unsigned_varint(1);
+    writer.unsigned_varint(u32::from(!value.topic_id.is_zero()) + u32::from(value.mirror_mark.is_some()));
+    if !value.topic_id.is_zero() {
         writer.unsigned_varint(0);
         writer.unsigned_varint(16);
         writer.raw(value.topic_id.0.as_bytes());
+    }
+    if let Some(mark) = value.mirror_mark {
+        writer.unsigned_varint(MIRROR_TAG);
+        writer.unsigned_varint(4);
+        mark.write(&mut writer);
     }
     writer.finish()
 }
@@ -72,14 +78,16 @@ pub(crate) fn decode_offset_value(bytes: &[u8]) -> Result<CommittedOffset, Recor
     let metadata = Arc::from(reader.text(flexible)?);
     let commit_timestamp = reader.i64()?;
     let expire_timestamp = if version == WITH_EXPIRY { Some(reader.i64()?).filter(|time| *time >= 0) } else { None };
-    let mut topic_id = TopicId::ZERO;
+    let (mut topic_id, mut mirror_mark) = (TopicId::ZERO, None);
     if flexible {
         reader.tags(|tag, field| {
             if tag == 0 {
                 topic_id = TopicId(uuid::Uuid::from_bytes(field.uuid()?));
+            } else if tag == MIRROR_TAG {
+                mirror_mark = MirrorMark::read(field)?;
             }
             Ok(())
         })?;
     }
-    Ok(CommittedOffset { offset, leader_epoch, metadata, commit_timestamp, expire_timestamp, topic_id })
+    Ok(CommittedOffset { offset, leader_epoch, metadata, commit_timestamp, expire_timestamp, topic_id, mirror_mark })
 }

@@ -40,7 +40,19 @@ fn offset() -> CommittedOffset {
         commit_timestamp: 9,
         expire_timestamp: None,
         topic_id: TopicId(uuid::Uuid::from_u128(1)),
+        mirror_mark: None,
     }
+}
+
+#[test]
+fn the_mark_of_a_mirror_is_a_second_tagged_field() {
+    let copied = CommittedOffset { mirror_mark: Some(crate::mirror_mark::MirrorMark::COPIED), ..offset() };
+    // After the topic id: tag 10,101 with 4 bytes.
+    let bytes = hex(
+        "0004 0000000000000005 00000007 02 6d 0000000000000009 02 00 10 00000000000000000000000000000001 f54e 04 00000001",
+    );
+    assert_eq!(encode_offset_value(&copied), bytes);
+    assert_eq!(decode_offset_value(&bytes), Ok(copied));
 }
 
 #[test]

@@ -41,9 +41,10 @@ impl ModernGroup<Share> {
         let full: BTreeSet<_> = full.map(|(call, _)| call.key.partition).collect();
         let mut responses = Vec::new();
         self.awaiting.retain(|(queued, _)| match &queued.request {
-            GroupRequest::ShareOffsets(ChangeShareOffsets { change: OffsetsChange::Reset(starts), .. })
-                if full.iter().any(|partition| starts.contains_key(partition)) =>
-            {
+            GroupRequest::ShareOffsets(ChangeShareOffsets {
+                change: OffsetsChange::Reset(starts) | OffsetsChange::Copy { starts, .. },
+                ..
+            }) if full.iter().any(|partition| starts.contains_key(partition)) => {
                 responses.push((queued.token, GroupResponse::ShareOffsets(Err(no_room()))));
                 false
             }

@@ -91,7 +91,7 @@ impl GroupKind for Share {
     }
 
     fn own_bytes(group: &ModernGroup<Self>) -> usize {
-        group.latest().table().bytes()
+        group.latest().table().bytes() + group.memory.bytes()
     }
 
     fn has_job_results(memory: &Self::Memory) -> bool {
@@ -110,7 +110,10 @@ impl GroupKind for Share {
 
     fn awaits_job(group: &Snapshot, request: &GroupRequest) -> bool {
         match request {
-            GroupRequest::ShareOffsets(ChangeShareOffsets { change: OffsetsChange::Reset(starts), .. }) => {
+            GroupRequest::ShareOffsets(ChangeShareOffsets {
+                change: OffsetsChange::Reset(starts) | OffsetsChange::Copy { starts, .. },
+                ..
+            }) => {
                 // If a deletion has replaced the reset, the old state remains until that deletion is stored.
                 starts
                     .keys()

@@ -2,7 +2,9 @@
 //! The state that a share group keeps only in memory, mainly about its calls to share coordinators. A new coordinator
 //! derives all necessary calls from the group's stored table of partitions.
 
-use odradek_model::{Account, MonotonicTime};
+use std::collections::BTreeMap;
+
+use odradek_model::{Account, MonotonicTime, Offset, TopicIdPartition};
 use odradek_share_state::{ShareKey, StartAt, StateEpoch, StateError};
 
 use crate::modern::JobId;
@@ -40,4 +42,14 @@ pub(crate) struct Memory {
     pub(super) awaiting_requests: usize,
     /// Whether DeleteGroups is among them.
     pub(super) is_being_deleted: bool,
+    /// The latest start that a mirror has copied for each partition of the table, with the epoch of that reset. A new
+    /// coordinator repeats these resets once.
+    pub(super) copied_starts: BTreeMap<TopicIdPartition, (StateEpoch, Offset)>,
+}
+
+impl Memory {
+    /// The nodes of a map are at least half full.
+    pub(super) fn bytes(&self) -> usize {
+        2 * self.copied_starts.len() * size_of::<(TopicIdPartition, (StateEpoch, Offset))>()
+    }
 }

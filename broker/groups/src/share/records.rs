@@ -14,6 +14,7 @@ use super::Share;
 use super::table::{Entry, Step, Table, Topic, Topics};
 use crate::RecordError;
 use crate::consumer::records::{MemberMetadata, read_target, read_topics, write_target, write_topics};
+use crate::mirror_mark::{MIRROR_TAG, MirrorMark};
 use crate::modern::{CurrentAssignment, Format, GroupEpoch, MemberState, Record, TargetEpoch};
 use crate::records::fields::{
     Read, decode, encode, encode_key, read_epoch, read_list, read_numbers, read_tag, skip_tags, write_epoch,
@@ -141,7 +142,20 @@ fn write_table(writer: &mut RecordWriter, table: &Table) {
             });
         });
     }
-    write_no_tags(writer);
+    let marks: Vec<_> = table.topics.iter().filter_map(|(id, topic)| Some((*id, topic.worker_mark?))).collect();
+    if marks.is_empty() {
+        return write_no_tags(writer);
+    }
+    write_tag(writer, MIRROR_TAG, |writer| {
+        write_list(writer, &marks, |writer, (id, mark)| {
+            writer.raw(id.0.as_bytes());
+            mark.write(writer);
+        });
+    });
+}
+
+fn read_worker_mark(reader: &mut RecordReader<'_>) -> Read<(TopicId, Option<MirrorMark>)> {
+    Ok((TopicId(Uuid::from_bytes(reader.uuid()?)), MirrorMark::read(reader)?))
 }
 
 fn write_entry(writer: &mut RecordWriter, index: i32, entry: &Entry) {
@@ -183,6 +197,7 @@ fn read_table(reader: &mut RecordReader<'_>) -> Read<Arc<Table>> {
                 initial_size,
                 partitions: BTreeMap::new(),
                 is_deleted: entries.is_empty(),
+                worker_mark: None,
             });
             for (index, epoch, start) in entries {
                 let step = if matches!(list, Step::Initializing(_)) { Step::Initializing(start) } else { list };
@@ -190,5 +205,9 @@ fn read_table(reader: &mut RecordReader<'_>) -> Read<Arc<Table>> {
             }
         }
     }
-    skip_tags(reader).map(|()| Table::new(topics))
+    for (id, mark) in read_tag(reader, MIRROR_TAG, |reader| read_list(reader, read_worker_mark))?.into_iter().flatten()
+    {
+        topics.entry(id).and_modify(|topic| topic.worker_mark = mark);
+    }
+    Ok(Table::new(topics))
 }

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use odradek_coordinator::Growth;
-use odradek_model::{OffsetReset, TopicId, TopicIdPartition};
+use odradek_model::{Offset, OffsetReset, TopicId, TopicIdPartition};
 use odradek_share_state::StartAt;
 
 use super::table::{BYTES_PER_PARTITION, BYTES_PER_TOPIC, Entry, MAX_SHARE_PARTITIONS, Step, Table, Topic, Topics};
@@ -79,6 +79,7 @@ impl Draft<'_, '_> {
         self.raise_group_epoch();
         let added = member.topic_names.iter().filter(|name| !Share::may_be_subscribed(&before, name));
         self.add_topics(added, self.configured_start())?;
+        self.mark_topics_of_workers();
         Ok(true)
     }
 
@@ -192,6 +193,7 @@ impl Draft<'_, '_> {
                     initial_size: metadata.topic(name)?.1,
                     partitions: BTreeMap::new(),
                     is_deleted: false,
+                    worker_mark: None,
                 },
             ))
         };
@@ -230,12 +232,16 @@ impl Draft<'_, '_> {
         }
     }
 
-    /// One record has the change of all partitions, so a failover completes all of them or none.
     pub(super) fn change_offsets(&mut self, change: &OffsetsChange) -> Result<(), Refusal> {
-        let starts = match change {
-            OffsetsChange::Reset(starts) => starts,
-            OffsetsChange::Delete(topics) => return self.delete_state(|id| topics.contains(id)),
-        };
+        match change {
+            OffsetsChange::Reset(starts) => self.reset_starts(starts),
+            OffsetsChange::Copy { mirror_id, starts } => self.copy_starts(*mirror_id, starts),
+            OffsetsChange::Delete(topics) => self.delete_state(|id| topics.contains(id)),
+        }
+    }
+
+    /// One record has the change of all partitions, so a failover completes all of them or none.
+    pub(super) fn reset_starts(&mut self, starts: &BTreeMap<TopicIdPartition, Offset>) -> Result<(), Refusal> {
         self.check_changeable()?;
         self.check_not_deleting()?;
         let mut ids: Vec<_> = starts.keys().map(|partition| partition.topic).collect();

@@ -139,6 +139,7 @@ impl Draft<'_, '_> {
         let added = self.add_topics(group.index().topic_names.keys().map(Arc::as_ref), StartAt::Earliest);
         let added = added.and_then(|()| self.add_topics(deleted.iter().map(Arc::as_ref), StartAt::Earliest));
         let added = added.and_then(|()| self.add_new_partitions());
+        self.mark_topics_of_workers();
         let limit = added.err().and_then(|refusal| refusal.message);
         if let Some(limit) = limit.as_ref().filter(|_| self.memory.exceeded_limit.is_none()) {
             warn!(group = %self.context.group_id, %limit, "cannot add partitions to a share group; their records wait");

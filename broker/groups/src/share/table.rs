@@ -8,6 +8,8 @@ use std::sync::Arc;
 use odradek_model::{TopicId, TopicIdPartition};
 use odradek_share_state::{StartAt, StateEpoch};
 
+use crate::mirror_mark::MirrorMark;
+
 /// The most partitions for which one group has state. Each change copies and stores the whole table: 210 KB and the names of
 /// the topics.
 pub const MAX_SHARE_PARTITIONS: usize = 10_000;
@@ -48,6 +50,8 @@ pub(super) struct Topic {
     pub(super) partitions: BTreeMap<i32, Entry>,
     /// A deleted topic stays in the table without partitions, so that the group continues in a new topic of that name.
     pub(super) is_deleted: bool,
+    /// Set if a member has been subscribed to the topic while it was mirrored.
+    pub(super) worker_mark: Option<MirrorMark>,
 }
 
 pub(super) type Topics = BTreeMap<TopicId, Topic>;
@@ -83,7 +87,11 @@ impl Table {
     }
 
     pub(super) fn step(&self, partition: TopicIdPartition) -> Option<Step> {
-        Some(self.topics.get(&partition.topic)?.partitions.get(&partition.partition)?.step)
+        Some(self.entry(partition)?.step)
+    }
+
+    pub(super) fn entry(&self, partition: TopicIdPartition) -> Option<Entry> {
+        self.topics.get(&partition.topic)?.partitions.get(&partition.partition).copied()
     }
 
     /// In ascending order.

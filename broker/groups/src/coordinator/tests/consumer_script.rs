@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use odradek_coordinator::{ClusterMetadata, RecordReader, RecordWriter};
+use odradek_coordinator::{ClusterMetadata, RecordReader, RecordWriter, TopicMirror};
 use odradek_model::{TopicId, TopicIdPartition};
 
 use crate::{
@@ -21,7 +21,7 @@ pub(super) fn topic_id(text: &str) -> TopicId {
 }
 
 #[derive(Debug)]
-pub(super) struct Topics(BTreeMap<String, (TopicId, i32)>);
+pub(super) struct Topics(BTreeMap<String, (TopicId, i32)>, BTreeMap<TopicId, TopicMirror<'static>>);
 
 impl Topics {
     /// From the words `NAME=ID:PARTITIONS`.
@@ -30,7 +30,13 @@ impl Topics {
             let (id, partitions) = value.split_once(':').unwrap_or((value, "1"));
             ((*name).to_owned(), (topic_id(id), partitions.parse().unwrap()))
         };
-        Self(args.iter().map(topic).collect())
+        Self(args.iter().map(topic).collect(), BTreeMap::new())
+    }
+
+    /// Makes the topic with this id read-only, unless `mirror` is `None`.
+    pub(super) fn with_mirror(mut self, id: &str, mirror: Option<TopicMirror<'static>>) -> Self {
+        self.1.extend(mirror.map(|mirror| (topic_id(id), mirror)));
+        self
     }
 }
 
@@ -45,6 +51,10 @@ impl ClusterMetadata for Topics {
 
     fn topic_names<'a>(&'a self, after: &'a str) -> Box<dyn Iterator<Item = &'a str> + 'a> {
         Box::new(self.0.keys().map(String::as_str).filter(move |name| *name > after))
+    }
+
+    fn topic_mirror(&self, id: TopicId) -> Option<TopicMirror<'_>> {
+        self.1.get(&id).copied()
     }
 
     fn group_config(&self, group: &str, name: &str) -> Option<&str> {

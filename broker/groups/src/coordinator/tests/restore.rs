@@ -71,6 +71,7 @@ fn committed(offset: Offset, leader_epoch: i32) -> CommittedOffset {
         commit_timestamp: 5,
         expire_timestamp: None,
         topic_id: topic_id("1"),
+        mirror_mark: None,
     }
 }
 

@@ -380,7 +380,9 @@ impl Script {
             GroupResponse::Heartbeat(error) => format!("heartbeat {}", outcome(*error)),
             GroupResponse::StreamsHeartbeat(Ok(response)) => streams_script::show_response(response),
             GroupResponse::StreamsHeartbeat(Err(refusal)) => format!("thread {:?}", refusal.error),
-            GroupResponse::ShareHeartbeat(_) | GroupResponse::ShareOffsets(_) => unreachable!("no command sends them"),
+            GroupResponse::ShareHeartbeat(_) | GroupResponse::ShareOffsets(_) | GroupResponse::CopyOffsets(_) => {
+                unreachable!("no command sends them")
+            }
             GroupResponse::ConsumerHeartbeat(Ok(response)) => consumer_script::show_response(response),
             GroupResponse::ConsumerHeartbeat(Err(refusal)) => format!("beat {:?}", refusal.error),
             GroupResponse::Leave(r) => {

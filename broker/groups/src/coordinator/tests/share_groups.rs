@@ -20,28 +20,28 @@ use crate::{
 };
 
 /// The group `g`, and at first the topic `t` with id 1 and two partitions.
-struct World {
+pub(super) struct World {
     settings: GroupSettings,
     topics: Arc<Topics>,
-    groups: GroupCoordinator,
-    journal: Vec<Entry>,
+    pub(super) groups: GroupCoordinator,
+    pub(super) journal: Vec<Entry>,
     state: ShareCoordinator,
     now: MonotonicTime,
     /// Of all partitions.
     log_end: Offset,
-    fails_appends: bool,
+    pub(super) fails_appends: bool,
     /// Whether the share coordinator rejects all calls for lack of memory.
     is_full: bool,
     /// Sends the requests.
-    account: Account,
+    pub(super) account: Account,
     jobs: VecDeque<Job>,
     /// All calls so far.
-    calls: Vec<StateCall>,
-    replies: Vec<Option<GroupResponse>>,
+    pub(super) calls: Vec<StateCall>,
+    pub(super) replies: Vec<Option<GroupResponse>>,
 }
 
 impl World {
-    fn new() -> Self {
+    pub(super) fn new() -> Self {
         Self::with(GroupSettings::default())
     }
 
@@ -72,7 +72,7 @@ impl World {
         self.state.set_metadata(Arc::clone(&self.topics) as _, None);
     }
 
-    fn fail_over(&mut self) {
+    pub(super) fn fail_over(&mut self) {
         let effects = self.groups.unload();
         self.carry_out(effects);
         self.jobs.clear();
@@ -83,7 +83,11 @@ impl World {
     }
 
     fn set_topics(&mut self, topics: &[(&str, &str)]) {
-        self.topics = Arc::new(Topics::parse(&topics.iter().copied().collect()));
+        self.set_metadata(Topics::parse(&topics.iter().copied().collect()));
+    }
+
+    pub(super) fn set_metadata(&mut self, topics: Topics) {
+        self.topics = Arc::new(topics);
         let effects = self.state.set_metadata(Arc::clone(&self.topics) as _, None);
         self.commit_state(effects);
         let effects = self.groups.set_metadata(Arc::clone(&self.topics) as _, Some(&["t".into()]));
@@ -154,20 +158,20 @@ impl World {
         self.carry_out(effects);
     }
 
-    fn settle(&mut self) {
+    pub(super) fn settle(&mut self) {
         while !self.jobs.is_empty() {
             self.run_job(usize::MAX);
         }
     }
 
-    fn wait(&mut self, ms: i64) {
+    pub(super) fn wait(&mut self, ms: i64) {
         self.now.0 += ms;
         let effects = self.groups.tick(self.now, self.now.0);
         self.carry_out(effects);
     }
 
     /// Returns the index of the reply.
-    fn send(&mut self, request: impl Into<GroupRequest>) -> usize {
+    pub(super) fn send(&mut self, request: impl Into<GroupRequest>) -> usize {
         let at = self.replies.len();
         self.replies.push(None);
         let effects =
@@ -176,17 +180,23 @@ impl World {
         at
     }
 
-    fn error(&self, at: usize) -> Option<GroupError> {
+    pub(super) fn error(&self, at: usize) -> Option<GroupError> {
         match self.replies[at].clone().unwrap() {
-            GroupResponse::ShareHeartbeat(outcome) => Some(outcome.err()?.error),
-            GroupResponse::ShareOffsets(outcome) => Some(outcome.err()?.error),
-            GroupResponse::DeleteGroup(error) => error,
-            GroupResponse::Commit(response) => response.topics[0].partitions[0].1,
+            GroupResponse::ShareHeartbeat(outcome) | GroupResponse::ConsumerHeartbeat(outcome) => {
+                Some(outcome.err()?.error)
+            }
+            GroupResponse::ShareOffsets(outcome) | GroupResponse::CopyOffsets(outcome) => Some(outcome.err()?.error),
+            GroupResponse::StreamsHeartbeat(outcome) => Some(outcome.err()?.error),
+            GroupResponse::Join(response) => response.error,
+            GroupResponse::DeleteGroup(error) | GroupResponse::EndTransaction(error) => error,
+            GroupResponse::Commit(response) | GroupResponse::CommitInTransaction(response) => {
+                response.topics[0].partitions[0].1
+            }
             other => panic!("{other:?}"),
         }
     }
 
-    fn ask(&mut self, request: impl Into<GroupRequest>) -> Option<GroupError> {
+    pub(super) fn ask(&mut self, request: impl Into<GroupRequest>) -> Option<GroupError> {
         let at = self.send(request);
         self.settle();
         self.error(at)
@@ -202,7 +212,7 @@ impl World {
     }
 
     /// Of the partitions that have state.
-    fn starts(&mut self, topic: &str) -> Vec<Offset> {
+    pub(super) fn starts(&mut self, topic: &str) -> Vec<Offset> {
         let keys = (0..4).map(|partition| ShareKey {
             group: "g".into(),
             partition: TopicIdPartition { topic: topic_id(topic), partition },
