@@ -1,0 +1,34 @@
+// SPDX-License-Identifier: Apache-2.0
+//! The bugs that tests can plant in mirrors (docs/design/testing.md, "Planted bugs").
+
+/// A deliberate violation of one rule of docs/protocol/mirrors.md.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum PlantedBug {
+    /// A leader continues after a lost connection without comparing its last batch.
+    NoComparison,
+    /// A leader does not tell the source the epoch of its last batch.
+    DivergingEpochIgnored,
+    /// A leader fetches whichever topic has the name at the source.
+    TopicIdIgnored,
+    /// A leader that skips deleted offsets keeps its older records.
+    GapWithoutDeletion,
+    /// A leader skips deleted offsets without a clearing record, and so keeps the source's open transactions.
+    GapWithoutClearing,
+    /// A leader copies past a gap that may have contained the marker of an open transaction.
+    MissingMarkerIgnored,
+    /// A leader follows the source's log start at once.
+    DeletionNotDelayed,
+    /// A partition reaches the sync point with its high watermark instead of its last stable offset.
+    SyncPointIgnoresTransactions,
+    /// The offsets of groups are stored as soon as they are read.
+    GroupsAheadOfSyncPoint,
+    /// The offsets of groups are read without `require_stable`.
+    UnstableOffsetsCopied,
+    /// A promotion ends without waiting for the source's newest records.
+    PromotionWithoutWaiting,
+    /// Each existing topic passes its check.
+    CheckAlwaysPasses,
+}
+
+/// The planted bug that is switched on, if any.
+pub type Planted = odradek_model::Planted<PlantedBug>;
