@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use odradek_coordinator_tasks::AnyCoordinators;
 use odradek_metadata::{BrokerImage, BrokerSettings, Image};
+use odradek_mirroring_tasks::{MirrorOptions, MirrorParts, Mirrors};
 use odradek_model::{Account, BrokerId, ClusterId, CoordinatorKind, Planted};
 use odradek_net::budget::Budget;
 use odradek_peers::Peers;
@@ -41,6 +42,7 @@ use crate::fetch_sessions::FetchSessions;
 use crate::groups::Groups;
 use crate::loggers::Loggers;
 use crate::metrics::Metrics;
+use crate::mirrors::{Logs, OffsetCopier};
 use crate::planted::PlantedBug;
 use crate::producer_limit::ProducerLimit;
 use crate::queues::{Queues, QueuesParts};
@@ -72,7 +74,6 @@ pub struct Broker {
     pub transactions: Arc<Transactions>,
     pub queues: Arc<Queues>,
     pub schemas: Arc<SchemaValidation>,
-    pub(crate) lag: Arc<ConsumerLag>,
     pub fetch_sessions: Arc<FetchSessions>,
     pub client_quotas: Arc<ClientQuotas>,
     pub limits: RequestLimits,
@@ -80,6 +81,8 @@ pub struct Broker {
     pub clients: Clients,
     /// Uploads records to the object store and reads them back. `None` if the broker has no store.
     pub tiering: Option<Arc<Tiering>>,
+    /// Copies topics from other clusters. `None` in a simulated broker whose history has no mirror.
+    pub mirrors: Option<Arc<Mirrors>>,
     /// Held while an image is applied, so that images are applied one after another.
     publishing: Arc<Mutex<()>>,
 }
@@ -129,6 +132,8 @@ pub struct BrokerParts {
     pub tiering: Option<TieringOptions>,
     /// Whether each new topic is tiered if it can be, so that the tests of ordinary topics can check tiered storage.
     pub tiers_new_topics: bool,
+    /// How mirrors reach their sources. Without it, the broker rejects the requests for mirrors.
+    pub mirrors: Option<MirrorOptions>,
     /// `None` for a broker without an audit log.
     pub audit: Option<AuditOptions>,
 }
@@ -214,7 +219,7 @@ impl Broker {
             groups: Arc::clone(&groups.coordinators),
             peers: Arc::clone(&peers),
             topic_creator: Arc::clone(&topic_creator),
-            lag: Arc::clone(&lag),
+            lag,
             reads: limits.background_reads(),
             reader: reader.clone(),
             quotas: Arc::clone(&client_quotas),
@@ -225,7 +230,7 @@ impl Broker {
         let schemas = SchemaValidation::new(&replicas, &peers, limits.background_reads(), reader, &metrics, &failure);
         let slots = settings.number("max.incremental.fetch.session.cache.slots") as usize;
         let fetch_sessions = FetchSessions::new(slots, settings.number("replica.lag.time.max.ms"));
-        Arc::new(Self {
+        let broker = Self {
             id,
             settings,
             listeners: parts.listeners,
@@ -239,14 +244,38 @@ impl Broker {
             transactions,
             queues,
             schemas: Arc::new(schemas),
-            lag,
             fetch_sessions: Arc::new(fetch_sessions),
             client_quotas,
             limits,
             clients,
             tiering,
+            mirrors: None,
             publishing,
+        };
+        Arc::new(Self { mirrors: parts.mirrors.map(|options| broker.new_mirrors(options)), ..broker })
+    }
+
+    fn new_mirrors(&self, options: MirrorOptions) -> Arc<Mirrors> {
+        let barrier = Arc::clone(&self.cluster) as _;
+        Mirrors::new(MirrorParts {
+            options,
+            broker_id: self.id,
+            cluster_id: self.cluster.id.clone(),
+            replicas: Arc::clone(&self.replicas),
+            logs: Arc::new(Logs::new(Arc::clone(&self.replicas), self.tiering.clone(), barrier)),
+            groups: Arc::new(self.offset_copier()),
+            peers: Arc::clone(&self.cluster.peers),
+            controller: self.cluster.controller.clone(),
+            clock: Arc::clone(&self.platform.clock),
+            random: Arc::clone(&self.platform.random),
+            failure: Arc::clone(&self.platform.failure),
+            runtime: self.platform.runtime.clone(),
         })
+    }
+
+    pub(crate) fn offset_copier(&self) -> OffsetCopier {
+        let (coordinators, peers) = (Arc::clone(&self.groups.coordinators), Arc::clone(&self.cluster.peers));
+        OffsetCopier::new(Arc::clone(&self.replicas), coordinators, peers, Arc::clone(&self.topic_creator))
     }
 
     /// The state that a [`crate::collector::Collector`] reports.
@@ -261,10 +290,11 @@ impl Broker {
             controller: self.cluster.controller.clone(),
             transactions: Arc::clone(&self.transactions),
             queues: Arc::clone(&self.queues),
-            lag: Arc::clone(&self.lag),
+            lag: Arc::clone(&self.queues.lag),
             fetch_sessions: Arc::clone(&self.fetch_sessions),
             reads: Arc::clone(&self.limits.reads),
             tiering: self.tiering.clone(),
+            mirrors: self.mirrors.clone(),
         }
     }
 
@@ -330,6 +360,9 @@ impl Broker {
             tiering.set_offset_lowering(Arc::new(OffsetLowering(Arc::clone(&self.groups.coordinators))));
             tiering.set_commit_holding(Arc::new(CommitHolding(Arc::clone(&self.transactions.coordinators))));
             tiering.spawn_tasks(tasks, stopping);
+        }
+        if let Some(mirrors) = &self.mirrors {
+            mirrors.spawn_tasks(tasks, stopping);
         }
         let broker = Arc::clone(self);
         self.replica_manager.spawn_repairs(Arc::new(move |key, epoch| broker.replace_log(key, epoch)), tasks, stopping);

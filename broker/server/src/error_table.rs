@@ -6,8 +6,9 @@ use std::sync::Arc;
 use odradek_client_metrics::{SubscriptionError, TelemetryError};
 use odradek_groups::GroupError;
 use odradek_metadata::{
-    AclError, AlterClientQuotasError, AlterScramCredentialsError, AlterSettingsError, BrokerStateError,
-    CreatePartitionsError, CreateTopicError, DeleteTopicError, ElectLeadersError, ReassignmentError, SettingsResource,
+    AclError, AlterClientQuotasError, AlterMirrorError, AlterScramCredentialsError, AlterSettingsError,
+    BrokerStateError, CreatePartitionsError, CreateTopicError, DeleteTopicError, ElectLeadersError, ReassignmentError,
+    SettingsResource,
 };
 use odradek_partition::{
     AppendError, DeleteRecordsError, FollowerFetchError, LeadershipError, ListOffsetsError, ProduceOutcome, ReadError,
@@ -107,7 +108,19 @@ pub(crate) fn create_partitions_code(error: &CreatePartitionsError) -> ErrorCode
         CreatePartitionsError::InvalidAssignment(_) => ErrorCode::InvalidReplicaAssignment,
         CreatePartitionsError::InvalidReplicationFactor(_) => ErrorCode::InvalidReplicationFactor,
         CreatePartitionsError::Duplicate => ErrorCode::InvalidRequest,
-        CreatePartitionsError::TooManyPartitions | CreatePartitionsError::Capacity(_) => ErrorCode::PolicyViolation,
+        CreatePartitionsError::TooManyPartitions
+        | CreatePartitionsError::Mirrored(_)
+        | CreatePartitionsError::Capacity(_) => ErrorCode::PolicyViolation,
+    }
+}
+
+/// The code of a failed change of a mirror.
+pub(crate) fn alter_mirror_code(error: &AlterMirrorError) -> ErrorCode {
+    match error {
+        AlterMirrorError::NotFound(_) => ErrorCode::ResourceNotFound,
+        AlterMirrorError::Exists(_) => ErrorCode::DuplicateResource,
+        AlterMirrorError::Invalid(_) => ErrorCode::InvalidConfig,
+        AlterMirrorError::Rejected(_) => ErrorCode::PolicyViolation,
     }
 }
 
@@ -256,10 +269,9 @@ pub(crate) fn produce_code(error: &ProduceError) -> ErrorCode {
 pub(crate) fn append_code(error: &AppendError) -> ErrorCode {
     match error {
         AppendError::Leadership(error) => leadership_code(error),
-        AppendError::NotEnoughReplicas { .. } | AppendError::FirstSequenceUnconfirmed { .. } => {
-            ErrorCode::NotEnoughReplicas
-        }
-        AppendError::Mirrored => ErrorCode::PolicyViolation,
+        AppendError::NotEnoughReplicas { .. }
+        | AppendError::FirstSequenceUnconfirmed { .. }
+        | AppendError::Mirrored => ErrorCode::NotEnoughReplicas,
         AppendError::Wait(_) => ErrorCode::RequestTimedOut,
         AppendError::Transaction(refusal) => transaction_refusal_code(*refusal),
         AppendError::Log(error) => match error {

@@ -31,6 +31,7 @@
 //! - [`schema_validation`] reads the schema ids that topics accept from `_schemas`.
 //! - `consumer_lag` measures the lag of consumer groups.
 //! - [`queues`] runs share partitions and share coordinators, and writes dead letters.
+//! - `mirrors` gives the tasks of mirrors their access to the logs and the group coordinators.
 //! - `audit_topic` copies the audit log to its topic.
 //! - [`clients`] lists the connected clients, receives the metrics that they push, and forwards these.
 //! - [`collector`] writes the series for a scrape.
@@ -78,6 +79,8 @@ pub mod groups;
 pub mod http;
 pub mod loggers;
 pub mod metrics;
+mod mirror_entries;
+mod mirrors;
 pub mod planted;
 mod producer_limit;
 pub mod queues;

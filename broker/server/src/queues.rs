@@ -92,7 +92,7 @@ pub struct Queues {
     groups: Arc<GroupCoordinators>,
     peers: Arc<Peers>,
     topic_creator: Arc<TopicCreator>,
-    lag: Arc<ConsumerLag>,
+    pub(crate) lag: Arc<ConsumerLag>,
     reads: BackgroundReads,
     reader: TieredReader,
     quotas: Arc<ClientQuotas>,

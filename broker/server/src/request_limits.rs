@@ -10,6 +10,7 @@ use odradek_net::Flow;
 use odradek_net::budget::Budget;
 use odradek_net::turns::Turns;
 use odradek_platform::threads::on_blocking_thread;
+use tokio::sync::Semaphore;
 
 use crate::fetch_limits::FetchLimits;
 use crate::producer_limit::ProducerLimit;
@@ -37,6 +38,10 @@ pub struct RequestLimits {
     pub(crate) memory: RequestMemory,
     /// Batches that were refused before they reached a partition.
     pub(crate) refused_batches: RefusedBatches,
+    /// The dry runs of mirrors. Each holds the metadata of a whole source, so two may run at a time.
+    pub(crate) mirror_previews: Semaphore,
+    /// The requests that are collecting descriptions of mirrors. Each may fill a whole response, so two may do so at a time.
+    pub(crate) mirror_descriptions: Arc<Turns<Flow>>,
 }
 
 impl RequestLimits {
@@ -52,6 +57,8 @@ impl RequestLimits {
             threads,
             memory,
             refused_batches: RefusedBatches::default(),
+            mirror_previews: Semaphore::new(2),
+            mirror_descriptions: Turns::new(2),
         }
     }
 

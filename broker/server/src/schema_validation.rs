@@ -83,6 +83,11 @@ impl SchemaValidation {
         self.index.read()
     }
 
+    /// Whether another cluster registers the schemas, so that the index may lack one even after [`Self::catch_up`].
+    pub(crate) fn is_mirrored(&self) -> bool {
+        self.replicas.image().topic(reader::TOPIC).is_some_and(|topic| topic.is_mirrored())
+    }
+
     fn index_mut(&self) -> RwLockWriteGuard<'_, SchemaIndex> {
         self.index.write()
     }

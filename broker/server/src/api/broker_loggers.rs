@@ -11,7 +11,7 @@ use odradek_wire::messages::{
 use odradek_wire::{ErrorCode, Text};
 
 use super::ApiError;
-use super::setting_changes::{invalid, refused, truncated};
+use super::setting_changes::{accepted, invalid, refused, truncated};
 use crate::broker::Broker;
 use crate::loggers::{Level, LevelChange, LevelSource, Logger, ROOT_LOGGER};
 
@@ -69,12 +69,7 @@ pub(super) fn alter(
         if validate_only { Ok(()) } else { broker.platform.loggers.change(&changes, principal).map_err(invalid) }
     };
     let respond = |resource: &AlterConfigsResource| match apply(resource) {
-        Ok(()) => AlterConfigsResourceResponse {
-            error_code: 0,
-            error_message: None,
-            resource_type: resource.resource_type,
-            resource_name: resource.resource_name.detached(),
-        },
+        Ok(()) => accepted(resource.resource_type, &resource.resource_name),
         Err(error) => refused(resource.resource_type, &resource.resource_name, error),
     };
     resources.iter().map(respond).collect()

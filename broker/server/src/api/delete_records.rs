@@ -7,7 +7,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use odradek_model::Offset;
+use odradek_model::{Offset, TopicSettings};
 use odradek_partition::DeleteOutcome;
 use odradek_platform::threads::on_blocking_thread;
 use odradek_replication_tasks::{PendingDeletion, Replica, TopicReplicas};
@@ -162,9 +162,9 @@ fn deletable_replica(topic: Option<&TopicReplicas>, index: i32) -> Result<Arc<Re
         return Err(ErrorCode::InvalidTopicException);
     }
     let replica = replica_of(topic, index)?;
-    // `Partition.deleteRecordsOnLeader`: each key's last record is kept.
-    let cleanup = replica.settings().cleanup;
-    if cleanup.compact && !cleanup.delete {
+    let TopicSettings { cleanup, mirror_phase, .. } = *replica.settings();
+    // `Partition.deleteRecordsOnLeader`: each key's last record is kept. A mirror deletes only what its source has deleted.
+    if (cleanup.compact && !cleanup.delete) || mirror_phase.is_read_only() {
         return Err(ErrorCode::PolicyViolation);
     }
     Ok(Arc::clone(replica))

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 //! DescribeConfigs (32): the settings of topics, of groups, of this broker and of all brokers, with the source of each value
-//! and its defaults (synonyms).
+//! and its defaults (synonyms). It also describes mirrors.
 mod effective;
 
 use std::collections::HashSet;
@@ -9,8 +9,9 @@ use std::sync::Arc;
 use odradek_client_metrics::SUBSCRIPTION_SETTINGS;
 use odradek_metadata::setting_values::{BrokerLayers, SettingValue, Source, Synonym, is_read_only};
 use odradek_metadata::{TopicImage, default_min_isr};
-use odradek_model::{GROUP_SETTINGS, SettingKind, TopicName, TopicSettings};
+use odradek_model::{GROUP_SETTINGS, MIRROR_SOURCE_SETTING, SettingKind, TopicName, TopicSettings};
 use odradek_security::acl::Operation;
+use odradek_wire::field::Field as _;
 use odradek_wire::messages::{
     ConfigResourceType, ConfigSource, DescribeConfigsRequest, DescribeConfigsResource, DescribeConfigsResourceResult,
     DescribeConfigsResponse, DescribeConfigsResult, DescribeConfigsSynonym,
@@ -18,7 +19,7 @@ use odradek_wire::messages::{
 use odradek_wire::{ErrorCode, Text};
 
 use super::setting_changes::refuse_settings;
-use super::{ApiError, broker_loggers};
+use super::{ApiError, broker_loggers, mirrors};
 use crate::authorization::{Access, Authorization, Authorize};
 use crate::broker::Broker;
 use crate::request::{HandlerOutcome, RequestContext};
@@ -54,7 +55,7 @@ impl Authorize for DescribeConfigsRequest {
                 error_message: Some(message.into()),
                 resource_type: resource.resource_type,
                 resource_name: resource.resource_name.detached(),
-                configs: Vec::new(),
+                ..DescribeConfigsResult::default()
             },
         );
         Authorization::without(refused, |response| &mut response.results)
@@ -63,13 +64,15 @@ impl Authorize for DescribeConfigsRequest {
 
 pub(crate) fn handle(
     broker: &Arc<Broker>,
-    _context: &RequestContext<'_>,
-    request: DescribeConfigsRequest,
+    context: &RequestContext<'_>,
+    mut request: DescribeConfigsRequest,
 ) -> HandlerOutcome<DescribeConfigsResponse> {
     let mut space = broker.limits.memory.response();
     let mut distinct = HashSet::new();
-    let resources = request.resources.iter();
-    let results = resources.filter(|one| distinct.insert((one.resource_type, &*one.resource_name))).map(|resource| {
+    request.resources.retain(|one| distinct.insert((one.resource_type, one.resource_name.clone())));
+    let wanted_mirrors: Vec<_> =
+        request.resources.extract_if(.., |one| mirrors::is_mirror(one.resource_type)).collect();
+    let results = request.resources.iter().map(|resource| {
         let outcome = match ConfigResourceType::try_from(resource.resource_type) {
             _ if space.is_full() => Err((ErrorCode::InvalidRequest, ASK_FOR_FEWER.to_owned())),
             Ok(ConfigResourceType::ClientMetrics) => subscription(broker, &resource.resource_name),
@@ -86,7 +89,15 @@ pub(crate) fn handle(
         space.take(&result);
         result
     });
-    HandlerOutcome::ready(DescribeConfigsResponse { results: results.collect(), ..DescribeConfigsResponse::default() })
+    let mut response = DescribeConfigsResponse { results: results.collect(), ..DescribeConfigsResponse::default() };
+    if wanted_mirrors.is_empty() {
+        return HandlerOutcome::ready(response);
+    }
+    let (broker, client) = (Arc::clone(broker), context.client());
+    HandlerOutcome::PendingOutcome(Box::pin(async move {
+        response.results.extend(mirrors::describe(&broker, client, wanted_mirrors, space).await);
+        HandlerOutcome::sized(response.results.heap_bytes(), move || response)
+    }))
 }
 
 type Outcome = Result<Vec<DescribeConfigsResourceResult>, ApiError>;
@@ -135,10 +146,15 @@ fn topic(broker: &Broker, name: &str) -> Outcome {
     let listed = TopicSettings::descriptions().iter().filter(|setting| setting.is_listed(&topic.overrides));
     let configs = listed.map(|setting| {
         let default = if setting.name == "min.insync.replicas" { &*min_in_sync } else { setting.default };
-        let value = layers.topic_setting(setting, &topic.overrides, default);
+        let value = layers.setting_of_topic(setting, topic, default);
         describe(setting.name, value, setting.kind, setting.documentation(), false)
     });
-    Ok(configs.collect())
+    let source = topic.mirror.as_ref().filter(|mirror| mirror.state.is_read_only()).map(|mirror| {
+        let value = SettingValue { value: Some(mirror.source_cluster_id.clone()), synonyms: Vec::new() };
+        let documentation = "The id of the cluster from which a mirror copies this read-only topic.".to_owned();
+        describe(MIRROR_SOURCE_SETTING, value, SettingKind::Text, documentation, true)
+    });
+    Ok(configs.chain(source).collect())
 }
 
 /// As in Kafka, a subscription that does not exist is described with the defaults.

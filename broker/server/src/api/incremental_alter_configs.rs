@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! IncrementalAlterConfigs (44): changes single settings of topics, brokers and groups, and log levels.
+//! IncrementalAlterConfigs (44): changes single settings of topics, brokers and groups, log levels, and mirrors.
 use std::sync::Arc;
 
 use odradek_metadata::SettingOperation;
@@ -14,7 +14,7 @@ use odradek_wire::messages::{
 use super::dead_letter_settings::Administrator;
 use super::nested_request::{StartRequest, decode_response};
 use super::setting_changes::{RequestedChanges, alter, invalid, refuse_settings, refused, truncated};
-use super::{ApiError, broker_loggers};
+use super::{ApiError, broker_loggers, mirrors};
 use crate::authorization::{Access, Authorization, Authorize};
 use crate::broker::Broker;
 use crate::request::{HandlerOutcome, RequestContext};
@@ -53,7 +53,7 @@ pub(crate) fn handle(
     }
     let responses = broker_loggers::alter(broker, context.connection.principal(), &loggers, request.validate_only);
     if request.resources.is_empty() {
-        return HandlerOutcome::ready(IncrementalAlterConfigsResponse { responses, throttle_time_ms: 0 });
+        return HandlerOutcome::ready(IncrementalAlterConfigsResponse { responses, ..Default::default() });
     }
     let Ok(rest) = frame::encode_request(context.header, &request) else {
         return HandlerOutcome::Close(CloseReason::Malformed);
@@ -76,6 +76,12 @@ fn alter_settings(
     context: &RequestContext<'_>,
     request: IncrementalAlterConfigsRequest,
 ) -> HandlerOutcome<IncrementalAlterConfigsResponse> {
+    if matches!(&request.resources[..], [only] if mirrors::is_mirror(only.resource_type)) {
+        let (broker, client) = (Arc::clone(broker), context.client());
+        return HandlerOutcome::pending(async move {
+            mirrors::alter(&broker, client, &request.resources[0], request.validate_only).await.into()
+        });
+    }
     let (broker, administrator) = (Arc::clone(broker), Administrator::new(broker, context));
     let requested = request.resources.into_iter().map(|resource| RequestedChanges {
         resource_type: resource.resource_type,

@@ -27,7 +27,12 @@ pub(crate) fn handle(
     context: &RequestContext<'_>,
     request: ListConfigResourcesRequest,
 ) -> HandlerOutcome<ListConfigResourcesResponse> {
-    let is_supported = |kind: ConfigResourceType| context.version > 0 || kind == ConfigResourceType::ClientMetrics;
+    let is_supported = |kind: ConfigResourceType| match kind {
+        ConfigResourceType::ClientMetrics => true,
+        // DescribeConfigs lists them.
+        ConfigResourceType::Mirror => false,
+        _ => context.version > 0,
+    };
     let is_valid = |wanted: &i8| ConfigResourceType::try_from(*wanted).is_ok_and(is_supported);
     if !request.resource_types.iter().all(is_valid) {
         return HandlerOutcome::ready(ListConfigResourcesResponse {

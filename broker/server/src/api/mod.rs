@@ -52,6 +52,7 @@ pub(crate) mod list_offsets;
 pub(crate) mod list_partition_reassignments;
 pub(crate) mod list_transactions;
 pub(crate) mod metadata;
+mod mirrors;
 mod modern_groups;
 mod mutation_quota;
 mod nested_request;

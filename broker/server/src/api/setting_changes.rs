@@ -12,7 +12,7 @@ use odradek_metadata::{
     AlterSettings, AlterSettingsError, BrokerSettingsScope, ResourceChanges, SettingOperation, SettingsResource,
 };
 use odradek_model::{BrokerId, OPERATOR_RESOURCE, TopicName};
-use odradek_security::acl::Operation;
+use odradek_security::acl::{CLUSTER_NAME, Operation, ResourceType};
 use odradek_wire::messages::{AlterConfigsResourceResponse, ConfigResourceType};
 use odradek_wire::{ErrorCode, Text};
 
@@ -39,6 +39,9 @@ pub(crate) fn refuse_settings<T, R>(
             ConfigResourceType::Broker | ConfigResourceType::BrokerLogger | ConfigResourceType::ClientMetrics => {
                 (access.cluster(operation), ErrorCode::ClusterAuthorizationFailed, "Cluster")
             }
+            ConfigResourceType::Mirror => {
+                (may_use_mirrors(access, operation), ErrorCode::ClusterAuthorizationFailed, "Cluster")
+            }
         };
         (!is_allowed).then(|| (code, format!("{message} authorization failed.")))
     };
@@ -54,6 +57,15 @@ pub(crate) fn refuse_settings<T, R>(
     RefusedItems { responses, has_rest: !resources.is_empty() }
 }
 
+/// A mirror makes brokers connect to any address and write any topic, so AlterConfigs on the cluster is not enough to change it.
+fn may_use_mirrors(access: &Access, operation: Operation) -> bool {
+    if operation == Operation::DescribeConfigs {
+        access.is_visible(Operation::Describe, ResourceType::Cluster, CLUSTER_NAME) || access.cluster(operation)
+    } else {
+        access.cluster(Operation::Alter)
+    }
+}
+
 /// The result of a resource that was not changed.
 pub(crate) fn refused(resource_type: i8, name: &Text, (code, message): ApiError) -> AlterConfigsResourceResponse {
     AlterConfigsResourceResponse {
@@ -62,6 +74,11 @@ pub(crate) fn refused(resource_type: i8, name: &Text, (code, message): ApiError)
         resource_type,
         resource_name: name.detached(),
     }
+}
+
+/// The result of a resource that was changed or validated.
+pub(crate) fn accepted(resource_type: i8, name: &Text) -> AlterConfigsResourceResponse {
+    AlterConfigsResourceResponse { error_code: 0, error_message: None, resource_type, resource_name: name.detached() }
 }
 
 /// The changes of one resource in a request.
@@ -115,7 +132,7 @@ pub(super) async fn alter(
         outcomes.into_iter().map(outcome).collect()
     });
     let respond = |((resource_type, resource_name), outcome): ((i8, Text), Result<(), ApiError>)| match outcome {
-        Ok(()) => AlterConfigsResourceResponse { error_code: 0, error_message: None, resource_type, resource_name },
+        Ok(()) => accepted(resource_type, &resource_name),
         Err(error) => refused(resource_type, &resource_name, error),
     };
     names.into_iter().zip(outcomes.await).map(respond).collect()
@@ -143,6 +160,9 @@ fn resource(resource_type: i8, name: &str) -> Result<SettingsResource, ApiError>
         Ok(ConfigResourceType::ClientMetrics) => Ok(SettingsResource::ClientMetrics(name.to_owned())),
         Ok(ConfigResourceType::Group) if name.is_empty() => Err(invalid("groups have no default settings")),
         Ok(ConfigResourceType::Group) => Ok(SettingsResource::Group(name.to_owned())),
+        Ok(ConfigResourceType::Mirror) => {
+            Err(invalid("a mirror can be changed only by an IncrementalAlterConfigs request without other resources"))
+        }
         Err(unknown) => Err(invalid(format!("unknown resource type {unknown}"))),
     }
 }

@@ -13,13 +13,14 @@ use odradek_model::{
 };
 use odradek_wire::Text;
 use odradek_wire::messages::{
-    AlterConfigOp, AlterConfigsRequest, AlterConfigsResourceResponse, AlterConfigsResponse, ConfigResourceType,
-    IncrementalAlterConfigsRequest, IncrementalAlterConfigsResponse,
+    AlterConfigOp, AlterConfigsRequest, AlterConfigsResource, AlterConfigsResourceResponse, AlterConfigsResponse,
+    ConfigResourceType, IncrementalAlterConfigsRequest, IncrementalAlterConfigsResponse,
 };
 use uuid::Uuid;
 
 use super::{Changes, Rejection};
 use crate::audit::{ChangeSet, Resource, Results};
+use crate::mirror_entries::decode_mirror_request;
 
 /// Stands for a value that may be a secret.
 const HIDDEN: &str = "(hidden)";
@@ -37,6 +38,7 @@ pub(super) fn loggable_value<'a>(kind: ConfigResourceType, name: &str, value: &'
         }
         ConfigResourceType::ClientMetrics => SUBSCRIPTION_SETTINGS.iter().any(|setting| setting.name == name),
         ConfigResourceType::BrokerLogger => true,
+        ConfigResourceType::Mirror => false,
     };
     if !is_used {
         HIDDEN.into()
@@ -65,7 +67,7 @@ impl<'a> Configured<'a> {
         let kind = ConfigResourceType::try_from(resource_type).ok()?;
         let (resource, stored) = match kind {
             ConfigResourceType::Topic => {
-                (Resource::topic(name, image), image.topic(name).map(|topic| Cow::Borrowed(&*topic.overrides)))
+                (Resource::topic(name, image), image.topic(name).map(|topic| Cow::Borrowed(topic.own_overrides())))
             }
             ConfigResourceType::Group => (Resource::new("group", name), image.group_settings(name).map(Cow::Borrowed)),
             ConfigResourceType::Broker => {
@@ -80,6 +82,7 @@ impl<'a> Configured<'a> {
                 (Resource::new("clientMetrics", name), Some(Cow::Owned(image.subscription(name))))
             }
             ConfigResourceType::BrokerLogger => (Resource::new("brokerLogger", name), None),
+            ConfigResourceType::Mirror => (Resource::new("mirror", name), None),
         };
         let key = key(resource_type, name);
         Some(Self { kind, resource: resource.with_key(&key), key, image, stored: stored.unwrap_or_default() })
@@ -96,6 +99,17 @@ impl<'a> Configured<'a> {
             .optional_text("old", self.stored.get(setting).map(|old| shown(old)).as_deref())
             .optional_text(field, value.map(shown).as_deref());
         changes.add(&self.resource, &details);
+    }
+
+    /// Logs the entries of a valid request except for its credentials. An invalid request gets one line without values, since any
+    /// of them may be a misplaced password.
+    fn add_mirror_request(&self, resource: &AlterConfigsResource, changes: &mut ChangeSet) {
+        let Ok(request) = decode_mirror_request(resource) else {
+            return changes.add(&self.resource, &Fields::default());
+        };
+        for (setting, value) in request.public_entries() {
+            changes.add(&self.resource, &Fields::default().text("setting", setting).text("new", &value));
+        }
     }
 
     /// A restore or a purge is sent like a setting of the brokers, but people search for it by its topics. So it gets a line for the
@@ -177,6 +191,10 @@ impl Changes for IncrementalAlterConfigsRequest {
             let Some(found) = Configured::find(resource.resource_type, &resource.resource_name, image) else {
                 continue;
             };
+            if found.kind == ConfigResourceType::Mirror {
+                found.add_mirror_request(resource, changes);
+                continue;
+            }
             for setting in &resource.configs {
                 let (field, value) = match AlterConfigOp::try_from(setting.config_operation) {
                     Ok(AlterConfigOp::Delete) => ("new", None),
@@ -195,6 +213,37 @@ impl Changes for IncrementalAlterConfigsRequest {
 
     fn rejected(self, _version: i16, rejection: &Rejection) -> IncrementalAlterConfigsResponse {
         let resources = self.resources.into_iter().map(|one| (one.resource_type, one.resource_name));
-        IncrementalAlterConfigsResponse { responses: reject_all(resources, rejection), throttle_time_ms: 0 }
+        IncrementalAlterConfigsResponse { responses: reject_all(resources, rejection), ..Default::default() }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use odradek_wire::{ApiKey, requests};
+
+    use super::*;
+
+    #[test]
+    fn the_change_of_a_mirror_is_logged_without_its_credentials() {
+        let logged = |address: &str| {
+            let entries = [
+                ("action", "create"),
+                ("source.bootstrap", address),
+                ("source.authentication", "plain"),
+                ("topics.include", "shop.*"),
+                ("credentials.username", "hunter1"),
+                ("credentials.password", "hunter2"),
+            ];
+            let entries = entries.map(|(name, value)| (name, Some(value)));
+            let mut changes = ChangeSet::new(ApiKey::IncrementalAlterConfigs);
+            requests::alter_settings(ConfigResourceType::Mirror, "old", entries)
+                .describe(&Image::default(), &mut changes);
+            format!("{changes:?}")
+        };
+        let valid = logged("kafka:9092");
+        assert!(["create", "kafka:9092", "shop.*"].iter().all(|value| valid.contains(value)), "{valid}");
+        let invalid = logged("me:hunter3@kafka:9092");
+        assert!(invalid.contains("mirror"), "{invalid}");
+        assert!(!valid.contains("hunter") && !invalid.contains("hunter"), "{valid} {invalid}");
     }
 }

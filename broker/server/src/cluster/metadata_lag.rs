@@ -56,10 +56,31 @@ impl Cluster {
         command: C,
     ) -> Result<C::Reply, ControllerError> {
         let committed = self.controller.execute_for(client, command).await.inspect_err(controller_change::note)?;
+        Ok(self.reply_when_applied(committed).await)
+    }
+
+    /// Like [`Self::execute_unrepeatable`], for a command that needs several batches. It is sent again as long as `goes_on`
+    /// returns true for its reply, and only the last batch waits for the brokers.
+    pub(crate) async fn execute_repeatedly<C: TypedCommand + Clone>(
+        &self,
+        client: Flow,
+        command: C,
+        goes_on: impl Fn(&C::Reply) -> bool,
+    ) -> Result<C::Reply, ControllerError> {
+        loop {
+            let committed = self.controller.execute_for(Some(client.clone()), command.clone()).await;
+            let committed = committed.inspect_err(controller_change::note)?;
+            if !goes_on(&committed.reply) {
+                return Ok(self.reply_when_applied(committed).await);
+            }
+        }
+    }
+
+    async fn reply_when_applied<R>(&self, committed: CommittedReply<R>) -> R {
         if let Err(broker) = self.await_all_brokers(committed.end).await {
             tracing::warn!(%broker, end = committed.end, "metadata not applied in time; responding anyway");
         }
-        Ok(committed.reply)
+        committed.reply
     }
 
     /// The other brokers that are not fenced.

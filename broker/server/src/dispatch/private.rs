@@ -12,6 +12,7 @@
 mod cluster_status;
 mod controller_requests;
 mod leadership;
+mod mirrors;
 
 use std::sync::Arc;
 
@@ -92,6 +93,9 @@ fn begin(dispatcher: &Dispatcher, frame: Bytes, peer: &ConnectionContext) -> Res
         PrivateApiKey::ReadReplica => read_replica(dispatcher, request),
         PrivateApiKey::ReadTieredState => read_tiered_state(dispatcher, request),
         PrivateApiKey::BackupStep => answer_backup_step(dispatcher, request),
+        PrivateApiKey::MirrorProgress => mirrors::report_progress(dispatcher.broker(), request),
+        PrivateApiKey::DescribeMirror => mirrors::describe(dispatcher.broker(), request),
+        PrivateApiKey::CopyOffsets => mirrors::copy_offsets(dispatcher.broker(), request),
         _ => controller_requests::begin(dispatcher, request, sender),
     }
 }
@@ -186,7 +190,7 @@ fn answer_lag(dispatcher: &Dispatcher, request: PrivateRequest<'_>) -> Result<St
     let request: ConsumerLagRequest = request.body()?;
     let broker = Arc::clone(dispatcher.broker());
     Ok(StartedRequest::Pending(Box::pin(async move {
-        let response = consumer_lag::answer(&broker.lag, Arc::new(request)).await;
+        let response = consumer_lag::answer(&broker.queues.lag, Arc::new(request)).await;
         reply(header, &response).map_or_else(RequestOutcome::Close, RequestOutcome::Reply)
     })))
 }

@@ -25,7 +25,7 @@ use tokio::time::{Instant, sleep, timeout};
 use super::{CompletedRead, SchemaIndex, SchemaRecord, SchemaValidation};
 use crate::tiered_reader::{ReadRequest, TieredRead, TieredReader};
 
-const TOPIC: &str = "_schemas";
+pub(super) const TOPIC: &str = "_schemas";
 /// For this long a permanently deleted version stays valid. New versions do not wait for it.
 const POLL_INTERVAL: Duration = Duration::from_secs(3);
 /// Producers with unknown ids cause at most 100 reads a second.

@@ -7,7 +7,7 @@
 //!
 //! The partition's leader holds back new batches of the producer while it asks all transaction coordinators about the
 //! transaction. Each coordinator must also confirm that no other broker has replaced it. So a transaction that turns
-//! out to be open is never aborted.
+//! out to be open is never aborted. The leader of a mirror reports no open transaction, since only its source can end them.
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::Arc;
 use std::time::Duration;

@@ -7,7 +7,7 @@ use std::time::Duration;
 use odradek_coordinator_tasks::{Action, GroupCoordinators};
 use odradek_metadata::Image;
 use odradek_model::{BrokerId, MonotonicTime, OFFSETS_TOPIC, TransactionVersion};
-use odradek_partition::Acks;
+use odradek_partition::{Acks, AppendError, ENDING_COORDINATOR_EPOCH};
 use odradek_peers::PeerLane;
 use odradek_records::{BatchBuilder, TransactionMarker};
 use odradek_replication_tasks::AppendFailure;
@@ -195,6 +195,8 @@ pub(crate) async fn write_markers(
 /// A marker on its way into a log.
 enum WritingMarker {
     Refused(ErrorCode),
+    /// The partition is a mirror, and has no records of this cluster's transactions.
+    Unneeded,
     Appending(Box<odradek_replication_tasks::PendingAppend>),
     /// The group coordinator writes it, and applies the offsets of the transaction.
     Offsets(Arc<GroupCoordinators>, i32, TransactionMarker),
@@ -202,6 +204,9 @@ enum WritingMarker {
 
 impl WritingMarker {
     fn start(transactions: &Arc<Transactions>, marker: TransactionMarker, topic: &str, partition: i32) -> Self {
+        if marker.coordinator_epoch == ENDING_COORDINATOR_EPOCH {
+            return Self::Refused(ErrorCode::InvalidRequest);
+        }
         if topic == OFFSETS_TOPIC {
             return Self::Offsets(Arc::clone(&transactions.groups), partition, marker);
         }
@@ -218,6 +223,8 @@ impl WritingMarker {
                 replica.count_write(bytes);
                 Self::Appending(Box::new(append))
             }
+            // While a mirror checks a local log, the coordinator has to retry: that log may become writable again.
+            Err(AppendError::Mirrored) if replica.settings().mirror_phase.has_source_producers() => Self::Unneeded,
             Err(error) => Self::Refused(append_code(&error)),
         }
     }
@@ -225,6 +232,7 @@ impl WritingMarker {
     async fn code(self) -> ErrorCode {
         match self {
             Self::Refused(code) => code,
+            Self::Unneeded => ErrorCode::None,
             Self::Appending(mut append) => match append.result().await {
                 Ok(_) => ErrorCode::None,
                 Err(AppendFailure::Partition(error)) => append_code(&error),

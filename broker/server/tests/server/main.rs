@@ -34,6 +34,7 @@ mod lost_leaders;
 mod memory;
 mod metadata_lag;
 mod metrics;
+mod mirrored_partitions;
 mod private;
 mod recovery;
 mod replication;

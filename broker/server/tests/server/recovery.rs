@@ -35,6 +35,7 @@ fn bytes_move_within_one_log() {
         partition_epoch: 0,
         unclean_epoch: 0,
         input: LeaderInput::Producers,
+        ended_epoch: None,
         replicas: vec![odradek_model::BrokerId(0)],
         in_sync: vec![odradek_model::BrokerId(0)],
         hand_over: None,

@@ -168,6 +168,7 @@ impl Folder {
             partition_epoch: 0,
             unclean_epoch: 0,
             input: LeaderInput::Producers,
+            ended_epoch: None,
             replicas: this.clone(),
             in_sync: this,
             hand_over: None,
@@ -245,6 +246,7 @@ pub(crate) fn broker_parts(
         failure: Arc::default(),
         loggers: Arc::default(),
         tiering: None,
+        mirrors: None,
     }
 }
 

@@ -484,8 +484,13 @@ fn read_for_consumer(
     isolation: Isolation,
     limits: ReadLimits,
 ) -> Option<ReadPartition> {
+    let replica = partition.replica.as_ref().expect("the view is from this replica");
+    // The consumer may have its offset from the source, and would reset it after OFFSET_OUT_OF_RANGE.
+    if limits.from > view.log_end_offset() && replica.settings().mirror_phase.is_read_only() {
+        return Some(failed(fetch, partition, ErrorCode::OffsetNotAvailable));
+    }
     let mut request = ReadRequest {
-        key: partition.replica.as_ref().expect("the view is from this replica").key(),
+        key: replica.key(),
         offset: limits.from,
         max_bytes: limits.max_bytes,
         isolation,

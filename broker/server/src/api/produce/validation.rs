@@ -7,7 +7,7 @@ use std::cell::Cell;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use odradek_model::{AUDIT_TOPIC, SHARE_STATE_TOPIC, StoredCompression, TopicId, TopicSettings};
+use odradek_model::{AUDIT_TOPIC, MirrorPhase, SHARE_STATE_TOPIC, StoredCompression, TopicId, TopicSettings};
 use odradek_records::{
     BatchHeader, ProduceError, ProduceRules, RecordPart, SchemaRules, ValidatedBatch, validate_with_schemas,
 };
@@ -140,6 +140,14 @@ impl Validation {
         Ok(())
     }
 
+    /// Why a schema id may be registered although the index lacks it.
+    fn reason_for_missing_schemas(&self) -> Option<&str> {
+        if let Some(Err(reason)) = &self.schemas_read {
+            return Some(reason);
+        }
+        self.broker.schemas.is_mirrored().then_some("_schemas is a mirror, and may not have copied the schema yet")
+    }
+
     fn validate_batch(
         &self,
         topic: Option<&TopicReplicas>,
@@ -153,6 +161,12 @@ impl Validation {
             Err(code) => return Ok(Err(failed(data.index, code, None))),
         };
         let settings = replica.settings();
+        // A follower sends the client to the leader, whose metadata may be newer.
+        if settings.mirror_phase.is_read_only() && replica.is_leader() {
+            replica.metrics.produce_requests.inc();
+            replica.metrics.failed_produce_requests.inc();
+            return Ok(Err(reject_read_only(broker, replica, settings.mirror_phase)));
+        }
         let mut rules = replica.produce_rules(&settings, version);
         let no_records = Bytes::new();
         let records = data.records.as_ref().unwrap_or(&no_records);
@@ -180,7 +194,7 @@ impl Validation {
             Err(error) => {
                 replica.metrics.failed_produce_requests.inc();
                 if has_unknown_id.get()
-                    && let Some(Err(reason)) = &self.schemas_read
+                    && let Some(reason) = self.reason_for_missing_schemas()
                 {
                     // All clients retry after this code, and know that nothing was appended.
                     let message = format!("cannot validate a schema id: {reason}");
@@ -193,6 +207,31 @@ impl Validation {
             }
         })
     }
+}
+
+/// Rejects a batch for a mirrored topic. The client retries if the topic may soon become writable.
+fn reject_read_only(broker: &Broker, replica: &Replica, phase: MirrorPhase) -> PartitionProduceResponse {
+    let (topic, image) = (&replica.topic, broker.image());
+    let mirrored = image.topic_by_id(replica.topic_id).and_then(|topic| topic.mirror.as_ref());
+    let (code, message) = match (phase, mirrored.map(|mirrored| &mirrored.mirror_name)) {
+        (MirrorPhase::Copying, Some(mirror)) => (
+            ErrorCode::PolicyViolation,
+            format!(
+                "topic {topic} is read-only, because the mirror {mirror} copies it from another cluster; write to that \
+                 cluster, or make the topic writable with `odradek mirror promote {mirror} {topic}`"
+            ),
+        ),
+        (MirrorPhase::Promoting, _) => {
+            (ErrorCode::NotEnoughReplicas, format!("topic {topic} is read-only until its promotion is complete"))
+        }
+        _ => (
+            ErrorCode::NotEnoughReplicas,
+            format!(
+                "topic {topic} is read-only while a mirror compares it with its source; see `odradek mirror describe`"
+            ),
+        ),
+    };
+    failed(replica.index, code, Some(message))
 }
 
 fn parts_with_schemas(settings: &TopicSettings) -> Option<&'static [RecordPart]> {

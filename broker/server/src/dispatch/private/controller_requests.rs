@@ -96,6 +96,9 @@ pub(super) fn begin(
         | PrivateApiKey::ReadReplica
         | PrivateApiKey::ReadTieredState
         | PrivateApiKey::BackupStep
+        | PrivateApiKey::MirrorProgress
+        | PrivateApiKey::DescribeMirror
+        | PrivateApiKey::CopyOffsets
         | PrivateApiKey::ClusterStatus => Err(CloseReason::UnknownRequest),
     }
 }
@@ -182,7 +185,7 @@ fn token_of(request: &EnvelopeRequest) -> TokenIdentity {
 }
 
 /// Responds when the future completes.
-fn respond_later<M: Message>(
+pub(super) fn respond_later<M: Message>(
     header: PrivateHeader,
     response: impl Future<Output = M> + Send + 'static,
 ) -> StartedRequest {
