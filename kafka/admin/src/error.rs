@@ -70,10 +70,10 @@ impl Error {
         )
     }
 
-    /// Whether the cluster lacks the API or, for ACLs, an authorizer.
+    /// Whether the cluster lacks the API, the feature or, for ACLs, an authorizer.
     pub fn is_unsupported(&self) -> bool {
         matches!(self, Self::Client(ClientError::Unsupported { .. }))
-            || self.code() == Some(ErrorCode::SecurityDisabled)
+            || matches!(self.code(), Some(ErrorCode::SecurityDisabled | ErrorCode::UnsupportedVersion))
     }
 }
 

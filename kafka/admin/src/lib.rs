@@ -28,6 +28,7 @@ mod invisible;
 pub mod json_scanner;
 mod letter_marks;
 pub mod log_level;
+pub mod mirror;
 pub mod overview;
 mod partition;
 pub mod position;

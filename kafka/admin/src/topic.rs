@@ -49,6 +49,9 @@ pub struct DescribedTopic {
     pub id: String,
     /// Whether the topic belongs to the brokers themselves.
     pub internal: bool,
+    /// Id of the cluster from which a mirror copies the topic; only while the topic is read-only for that reason.
+    #[serde(rename = "mirrorSource", skip_serializing_if = "Option::is_none")]
+    pub mirror_source: Option<String>,
     /// Name of the topic.
     pub name: String,
     /// The partitions, in order.
@@ -96,8 +99,11 @@ pub async fn describe(client: &mut Client, topic: &TopicName) -> Result<Describe
     } else {
         Default::default()
     };
+    let mut mirror_source = None;
     let settings: Option<BTreeMap<String, String>> = match topic_settings(client, topic).await {
-        Ok(settings) => {
+        Ok(mut settings) => {
+            let source = settings.extract_if(.., |setting| setting.name == odradek_model::MIRROR_SOURCE_SETTING).next();
+            mirror_source = source.and_then(|setting| setting.value);
             let own = settings.into_iter().filter(|setting| setting.source == SettingSource::Topic);
             Some(own.map(|setting| (setting.name, setting.value.unwrap_or_default())).collect())
         }
@@ -124,6 +130,7 @@ pub async fn describe(client: &mut Client, topic: &TopicName) -> Result<Describe
     Ok(DescribedTopic {
         id: TopicId(found.topic_id).to_string(),
         internal: found.is_internal,
+        mirror_source,
         name: topic.to_string(),
         partitions: partitions.collect(),
         settings,
