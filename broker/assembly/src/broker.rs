@@ -9,6 +9,7 @@ mod http;
 mod leases;
 mod listeners;
 mod log_levels;
+mod mirrors;
 mod node;
 mod peers;
 mod process;
@@ -170,6 +171,7 @@ fn new_broker(
         random: Arc::clone(&process.random),
         metrics: Arc::new(Metrics::new(public.chain(private))),
         controller,
+        mirrors: Some(mirrors::options(process, &peers)),
         peers,
         reads: Budget::new(process.memory.reads),
         fetch_limits: FetchLimits::new(process.memory.waiting_fetches, process.open_files.responses),

@@ -10,8 +10,11 @@ use odradek_peers::ClusterSecret;
 use odradek_platform::clock::Random as _;
 use odradek_quorum::{ControllerLease, DataFolder, FileLease, LeaseError};
 
+use crate::secret_file;
 use crate::storage::{LEASE_FILE, StorageError};
 use crate::system::SystemRandom;
+
+const SECRET_FILE: &str = "cluster-secret";
 
 /// The Lease file is beside the brokers' data folders and outlives each broker, like a Lease on
 /// Kubernetes: a write that a killed broker has started may still take effect.
@@ -21,7 +24,7 @@ pub struct SharedCluster {
     pub cluster_id: ClusterId,
     /// The controller Lease.
     pub lease: Arc<dyn ControllerLease>,
-    /// Generated at each start, since no other process needs it.
+    /// Stored beside the Lease, since it encrypts the credentials of mirrors.
     pub secret: ClusterSecret,
 }
 
@@ -53,7 +56,16 @@ impl SharedCluster {
                 }
             }
         };
-        Ok(Self { cluster_id, lease: Arc::new(lease), secret: ClusterSecret::generate(&random) })
+        // A full disk must not prevent the start, which is needed to delete topics.
+        let stored = secret_file::load_or_create(disk.as_ref(), &folder.join(SECRET_FILE), &random).inspect_err(|error| {
+            tracing::warn!(%error, "cannot store the cluster secret; mirrors will need their credentials after each start");
+        });
+        let secret = stored.ok().and_then(|secret| ClusterSecret::new(&secret).ok());
+        Ok(Self {
+            cluster_id,
+            lease: Arc::new(lease),
+            secret: secret.unwrap_or_else(|| ClusterSecret::generate(&random)),
+        })
     }
 }
 
@@ -70,6 +82,7 @@ mod tests {
         let made = SharedCluster::open(folder.path(), &first).unwrap();
         let opened = SharedCluster::open(folder.path(), &first).unwrap();
         assert_eq!(opened.cluster_id, made.cluster_id);
+        assert_eq!(opened.secret.derive("test"), made.secret.derive("test"));
         assert_eq!(opened.lease.read().unwrap(), made.lease.read().unwrap());
 
         let identity = Identity {

@@ -75,7 +75,7 @@ impl ClientConfig {
     }
 
     /// Replaces the error of the first request by its reason, if the broker requires a login and the client has none.
-    pub(crate) async fn detect_missing_login(&self, error: Error) -> Error {
+    pub async fn detect_missing_login(&self, error: Error) -> Error {
         if let Error::Unreachable { address, cause } = &error
             && self.sasl.is_none()
             && is_closed(cause)
@@ -88,9 +88,9 @@ impl ClientConfig {
     }
 }
 
-/// An authenticated connection.
+/// An authenticated connection to one broker, without routing or retries.
 #[derive(Debug)]
-pub(crate) struct Connection {
+pub struct Connection {
     wire: wire::Connection,
     pub(crate) client_id: Text,
     /// When it must not be used for further requests, since the broker's session is about to end (KIP-368).
@@ -98,7 +98,11 @@ pub(crate) struct Connection {
 }
 
 impl Connection {
-    pub(crate) async fn open(address: &str, config: &ClientConfig, mut options: ClientOptions) -> Result<Self, Error> {
+    /// Connects to `HOST:PORT`, requests the API versions, and logs in.
+    ///
+    /// # Errors
+    /// Returns [`Error::Unreachable`] if the broker does not respond, and [`Error::Security`] if TLS or the login fails.
+    pub async fn open(address: &str, config: &ClientConfig, mut options: ClientOptions) -> Result<Self, Error> {
         if let Some(client_id) = config.client_id {
             options.client_id = Text::from_static(client_id);
         }
@@ -122,7 +126,7 @@ impl Connection {
     }
 
     /// Whether the broker will accept another request on it.
-    pub(crate) fn is_open(&mut self) -> bool {
+    pub fn is_open(&mut self) -> bool {
         self.retires.is_none_or(|retires| Instant::now() < retires) && self.wire.is_open()
     }
 

@@ -42,7 +42,7 @@ mod transactions;
 mod users;
 
 pub use cluster::Client;
-pub use connection::ClientConfig;
+pub use connection::{ClientConfig, Connection};
 pub use consumer::{BucketWait, ConsumedRecord, Consumer, Fetched, LargeBatch, LeaderConnection, Skipped};
 pub use error::{Error, Subject};
 pub use group_member::{GroupMember, GroupProtocol, must_rejoin};

@@ -108,6 +108,18 @@ impl Tls {
         Ok(Self { identity: Some(Arc::new(CertifiedKey::new(chain, parsable.key))), ..self })
     }
 
+    /// As [`Self::with_identity`], with the certificates and the key in PEM.
+    ///
+    /// # Errors
+    /// Returns [`InvalidTls::Identity`] if either is malformed, or if they do not belong together.
+    pub fn with_pem_identity(self, chain: &[u8], key: &[u8]) -> Result<Self, InvalidTls> {
+        // The parser's errors may quote a line of the key.
+        let malformed = |what: &str| InvalidTls::Identity(format!("the {what} is not valid PEM"));
+        let chain = CertificateDer::pem_slice_iter(chain).collect::<Result<Vec<_>, _>>();
+        let chain = chain.ok().filter(|chain| !chain.is_empty()).ok_or_else(|| malformed("certificate"))?;
+        self.with_identity(chain, PrivateKeyDer::from_pem_slice(key).map_err(|_| malformed("key"))?)
+    }
+
     /// Presents no client certificate.
     #[must_use]
     pub fn without_identity(self) -> Self {

@@ -593,6 +593,7 @@ impl MetadataNode {
         }
         if self.member.take_lost_commit() {
             records.push(image.skip_lost_producer_ids());
+            records.extend(image.recheck_mirrored_topics());
         }
         if !records.is_empty() {
             for record in &records {

@@ -12,6 +12,7 @@ mod groups;
 mod hostile;
 mod losses;
 mod metrics;
+mod mirrors;
 mod moved_replicas;
 mod new_topics;
 mod panics;
