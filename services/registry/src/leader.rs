@@ -10,6 +10,7 @@ use odradek_model::{Account, PRODUCER_ID_JUMP};
 
 use crate::bounds::MAX_BATCH_BYTES;
 use crate::error::{Error, ErrorCode};
+use crate::jumps::Jumps;
 use crate::planted::{Planted, PlantedBug};
 use crate::record::Record;
 use crate::store::{Command, Reply, Store};
@@ -112,7 +113,8 @@ pub struct Leader {
     written_end: i64,
     waiting: VecDeque<(Caller, Command)>,
     /// How often the producer ids have jumped. It is looked up for the first waiting command, and valid only for it.
-    jumps: Option<i32>,
+    jumps: Option<Jumps>,
+    cluster_id: Option<String>,
     /// The command whose batch is in flight, or not read back yet.
     current: Option<(Caller, Reply)>,
     /// Replies and `StepDown`, until the next poll.
@@ -127,6 +129,11 @@ impl Leader {
     #[cfg(feature = "planted-bugs")]
     pub fn plant(&mut self, bug: PlantedBug) {
         self.planted.bug = Some(bug);
+    }
+
+    /// Sets the id of the cluster that allocates the producer ids. Call it before [`Self::on_allocated_id`].
+    pub fn set_cluster_id(&mut self, id: &str) {
+        self.cluster_id = Some(id.to_owned());
     }
 
     /// This instance has won an election. It makes no request before [`Self::start`] or the first command.
@@ -223,7 +230,7 @@ impl Leader {
             return Some(Action::AllocateProducerId);
         }
         let (caller, command) = self.waiting.pop_front()?;
-        let decision = store.decide(&command, self.jumps.take().unwrap_or(0), self.planted);
+        let decision = store.decide(&command, &self.jumps.take().unwrap_or_default(), self.planted);
         let decision = decision.and_then(|(records, reply)| Ok((store.charge(&caller.account, records)?, reply)));
         let result = match decision {
             Ok((records, reply)) if records.is_empty() => Ok(reply),
@@ -264,7 +271,10 @@ impl Leader {
     pub fn on_allocated_id(&mut self, outcome: Result<i64, WriteFailure>, now_ms: u64) {
         let Some(Request::AllocateProducerId) = self.in_flight.take() else { return };
         match outcome {
-            Ok(id) => self.jumps = self.waiting.front().map(|_| (id / PRODUCER_ID_JUMP) as i32),
+            Ok(id) => {
+                let jumps = Jumps::new((id / PRODUCER_ID_JUMP) as i32, self.cluster_id.as_deref());
+                self.jumps = self.waiting.front().map(|_| jumps);
+            }
             Err(failure) => self.back_off(failure, now_ms),
         }
     }

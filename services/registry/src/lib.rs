@@ -17,6 +17,7 @@ mod edits;
 mod error;
 mod formats;
 mod json;
+mod jumps;
 mod leader;
 mod planted;
 mod record;

@@ -12,6 +12,7 @@ use serde_json::{Value, json};
 use crate::config::{Config, Mode};
 use crate::error::Error;
 use crate::json::{self, Object};
+use crate::jumps::Jumps;
 use crate::schema::{Guid, Schema, Version};
 use crate::subject::Subject;
 
@@ -146,10 +147,13 @@ impl Record {
         Self::new(&Key::Context(context.to_owned()), &json!({"tenant": "default", "context": context}))
     }
 
-    pub(crate) fn max_id(context: &str, id: i32, jumps: i32) -> Self {
+    pub(crate) fn max_id(context: &str, id: i32, jumps: &Jumps) -> Self {
         let mut value = json!({"maxId": id});
-        if jumps != 0 {
-            value["jumps"] = jumps.into();
+        if jumps.count != 0 {
+            value["jumps"] = jumps.count.into();
+        }
+        if let Some(id) = jumps.cluster_id.as_deref() {
+            value["clusterId"] = id.into();
         }
         Self::new(&Key::Noop(Some(context.to_owned())), &value)
     }

@@ -21,6 +21,7 @@ use crate::bounds::{MAX_NAME_BYTES, MAX_STORED_BYTES};
 use crate::config::{Config, Mode};
 use crate::error::{Error, ErrorCode};
 use crate::json::{self, Object};
+use crate::jumps::Jumps;
 use crate::record::{self, Key, Record, RecordError};
 use crate::schema::Version;
 use crate::subject::Subject;
@@ -30,14 +31,14 @@ use crate::versions::Versions;
 /// The memory of a configuration or a mode without its settings: the longest name, and the nodes of two maps.
 const SCOPE_BYTES: usize = MAX_NAME_BYTES + 1024;
 
-#[derive(Clone, Copy, Debug, Default)]
+#[derive(Clone, Debug, Default)]
 struct Context {
     /// The highest id in any record that was read.
     max_id: i32,
     /// The id in the record that outlives permanent deletes.
     recorded_max_id: i32,
-    /// The number of jumps of the cluster's producer ids that this context's ids have followed.
-    jumps: i32,
+    /// The jumps of the cluster's producer ids that this context's ids have followed.
+    jumps: Jumps,
     /// Whether the log contains a `CONTEXT` record, from which Confluent's server learns of the context.
     has_record: bool,
 }
@@ -151,7 +152,7 @@ impl Store {
             }
             Key::Noop(Some(context)) => {
                 let id = json::required_number(&value, "maxId")?;
-                let jumps = json::number(&value, "jumps")?.unwrap_or(0);
+                let jumps = Jumps::new(json::number(&value, "jumps")?.unwrap_or(0), json::text(&value, "clusterId")?);
                 self.raise_ids(&context, id, id);
                 let new = Context { jumps, ..self.context(&context) };
                 self.contexts.insert_mut(context, new);
@@ -201,7 +202,7 @@ impl Store {
     }
 
     fn context(&self, name: &str) -> Context {
-        self.contexts.get(name).copied().unwrap_or_default()
+        self.contexts.get(name).cloned().unwrap_or_default()
     }
 
     fn raise_ids(&mut self, context: &str, max_id: i32, recorded_max_id: i32) {

@@ -127,6 +127,10 @@ impl Task {
                 _ = stores.changed() => {}
                 () = sleep_until(wake_at.unwrap_or(self.started)), if wake_at.is_some() => {}
             }
+            // After the mirror's end, the next heartbeat or command elects this instance again.
+            if self.log.check_writable().is_err() {
+                self.leader.resign();
+            }
             while let Some(action) = self.leader.poll(&self.log.snapshot(), self.now_ms()) {
                 Box::pin(self.execute(action)).await;
             }
@@ -147,6 +151,9 @@ impl Task {
                     Ok(id) => Ok(id),
                     Err(error) => Err(self.classify(error).await),
                 };
+                if let Some(id) = self.log.cluster_id.get() {
+                    self.leader.set_cluster_id(id);
+                }
                 self.leader.on_allocated_id(outcome, self.now_ms());
             }
             Action::Append { producer, sequence, records } => {
@@ -166,6 +173,7 @@ impl Task {
                 return WriteFailure::Fenced;
             }
             Some(KafkaCode::MessageTooLarge | KafkaCode::RecordListTooLarge) => return WriteFailure::TooLarge,
+            Some(KafkaCode::PolicyViolation) => self.log.mark_settings_stale(),
             _ => {}
         }
         let reason = error.to_string();

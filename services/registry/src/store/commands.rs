@@ -11,6 +11,7 @@ use crate::attributes;
 use crate::bounds::{MAX_CONTEXTS, MAX_VERSIONS};
 use crate::config::{Config, ConfigUpdate, Mode};
 use crate::error::{Error, ErrorCode};
+use crate::jumps::Jumps;
 use crate::planted::{Planted, PlantedBug};
 use crate::record::{Key, Record};
 use crate::schema::{Guid, Schema, Version};
@@ -18,12 +19,6 @@ use crate::subject::{Deleted, GLOBAL_CONTEXT, Subject, VersionSelector};
 
 /// The referring versions that the error of a delete names: a few lines, and at most about 10 KB.
 const MAX_NAMED_REFERRERS: usize = 10;
-
-/// The ids that a context skips for each jump of the producer ids. Lost records must have assigned fewer.
-const ID_JUMP: u32 = 100_000;
-
-/// The most jumps that one registration follows, so that an implausible producer id takes only 0.5 % of the ids.
-const MAX_JUMPS: u32 = 100;
 
 /// A change. For a configuration or a mode, `subject` may be a whole context.
 #[derive(Clone, Debug)]
@@ -142,7 +137,7 @@ type Decision = Result<(Vec<Record>, Reply), Error>;
 impl Store {
     /// Valid only if the records become the next ones of the log. A registration needs `jumps`, the number of times
     /// that the cluster's producer ids have jumped.
-    pub(crate) fn decide(&self, command: &Command, jumps: i32, planted: Planted) -> Decision {
+    pub(crate) fn decide(&self, command: &Command, jumps: &Jumps, planted: Planted) -> Decision {
         match command {
             Command::Register(new) => {
                 let is_stale = new.basis != Basis::of(self, &new.subject, &new.schema);
@@ -181,7 +176,7 @@ impl Store {
         }
     }
 
-    fn register(&self, new: &Registration, jumps: i32) -> Decision {
+    fn register(&self, new: &Registration, jumps: &Jumps) -> Decision {
         let (subject, context) = (&new.subject, new.subject.context());
         self.check_capacity(subject)?;
         self.check_guid(new)?;
@@ -198,10 +193,10 @@ impl Store {
             records.push(Record::context(context));
         }
         let known = self.context(context);
-        // After a jump the log may lack schemas whose ids are in use. The number falls if the log is from another cluster.
-        let max_id = known.max_id.saturating_add_unsigned(jumps.abs_diff(known.jumps).min(MAX_JUMPS) * ID_JUMP);
+        // After a jump the log may lack schemas whose ids are in use.
+        let max_id = known.max_id.saturating_add_unsigned(jumps.skipped_ids(&known.jumps));
         let id = self.choose_id(new, max_id)?;
-        if jumps != known.jumps && new.imported_id.is_none() {
+        if *jumps != known.jumps && new.imported_id.is_none() {
             records.push(Record::max_id(context, max_id, jumps));
         }
         let earlier = self.versions.of_subject(subject).filter(|old| old.id == id);
@@ -329,7 +324,7 @@ impl Store {
         let is_unrecorded = context.recorded_max_id < context.max_id;
         let is_unrecorded = is_unrecorded && !planted.has(PlantedBug::HighestIdForgotten);
         if is_unrecorded {
-            records.push(Record::max_id(subject.context(), context.max_id, context.jumps));
+            records.push(Record::max_id(subject.context(), context.max_id, &context.jumps));
         }
         let mut keys: Vec<Key> = versions.iter().rev().map(|old| Key::Schema(subject.clone(), old.version)).collect();
         if self.versions.of_subject(subject).count() == versions.len() && !subject.is_context() {

@@ -65,7 +65,7 @@ pub(crate) struct Instance {
     pub(crate) account: Account,
     /// The producer id that the brokers allocate next.
     pub(crate) next_producer_id: i64,
-    leader: Leader,
+    pub(crate) leader: Leader,
 }
 
 impl Instance {

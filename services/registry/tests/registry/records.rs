@@ -175,3 +175,20 @@ fn a_restored_log_skips_the_ids_that_it_may_have_lost() {
     restored_again.next_producer_id = 3 << 40;
     assert_eq!(restored_again.register("f", "f"), Ok((300_002, 1)));
 }
+
+#[test]
+fn a_mirrored_log_skips_ids_even_if_both_clusters_count_the_same_jumps() {
+    let in_cluster = |instance: &Instance, cluster_id| {
+        let mut copy = instance.compacted();
+        copy.leader.set_cluster_id(cluster_id);
+        copy.next_producer_id = 1 << 40;
+        copy
+    };
+    let mut source = in_cluster(&Instance::default(), "source");
+    assert_eq!(source.register("a", "a"), Ok((100_001, 1)));
+    assert_eq!(in_cluster(&source, "source").register("lost", "b"), Ok((100_002, 1)));
+
+    let mut standby = in_cluster(&source, "standby");
+    assert_eq!(standby.register("c", "c"), Ok((200_002, 1)));
+    assert_eq!(in_cluster(&standby, "standby").register("d", "d"), Ok((200_003, 1)));
+}

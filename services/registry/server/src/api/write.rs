@@ -65,6 +65,7 @@ impl<'a> Attempts<'a> {
         let _held = call.hold(command.memory_bytes())?;
         let turn = Arc::new(instance.writes.acquire(&call.limit_key, 1, LEADER_TIMEOUT).await?);
         loop {
+            instance.log.check_writable()?;
             let error = if is_forwarded || instance.forwarder.is_elected() {
                 let change = instance.audit.begin(&command, author(call)).await?;
                 let outcome = instance.writer.submit(command.clone(), self.account.clone(), Arc::clone(&turn)).await;

@@ -2,10 +2,11 @@
 //! Looks up the end offset of the log, and checks that the topic is still fit to store schemas.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use odradek_client::{Error, PartitionClient};
-use odradek_model::Offset;
+use odradek_model::{MIRROR_SOURCE_SETTING, Offset};
 use odradek_wire::ErrorCode;
 use tokio::time::{Instant, sleep, timeout};
 
@@ -62,6 +63,15 @@ pub(super) async fn run(log: Arc<Log>, brokers: Brokers) {
     }
 }
 
+fn set_mirror_source(log: &Log, source: Option<&str>) {
+    let topic = &log.partition.topic;
+    match (log.mirror_source.send_replace(source.map(str::to_owned)), source) {
+        (None, Some(source)) => tracing::info!(%topic, source, "topic of the schemas is mirrored; rejecting writes"),
+        (Some(_), None) => tracing::info!(%topic, "topic of the schemas is no longer mirrored; accepting writes"),
+        _ => {}
+    }
+}
+
 impl Monitor {
     async fn find_end(&mut self) -> Result<Offset, Problem> {
         let lost = |cause: &str| Problem::Unusable(format!("{cause}, so {AFTER_LOSS}"));
@@ -88,11 +98,14 @@ impl Monitor {
         if topic.partitions.len() != 1 {
             return Err(Problem::Unusable(format!("it has {} partitions, but must have one", topic.partitions.len())));
         }
-        if Instant::now() >= self.next_settings_check {
+        // A write right after a failover must not find that the topic is still mirrored.
+        let is_stale = log.are_settings_stale.swap(false, Ordering::Relaxed) || log.mirror_source.borrow().is_some();
+        if is_stale || Instant::now() >= self.next_settings_check {
             let settings =
                 within(REQUEST_TIMEOUT, "DescribeConfigs", client.topic_settings(&log.partition.topic)).await?;
-            let policy = settings.iter().find(|setting| setting.name == "cleanup.policy");
-            if policy.and_then(|setting| setting.value.as_deref()) != Some("compact") {
+            let value_of = |name: &str| settings.iter().find(|setting| setting.name == name)?.value.as_deref();
+            set_mirror_source(log, value_of(MIRROR_SOURCE_SETTING).filter(|source| !source.is_empty()));
+            if value_of("cleanup.policy") != Some("compact") {
                 return Err(Problem::Unusable("retention would delete schemas; set cleanup.policy=compact".to_owned()));
             }
             self.next_settings_check = Instant::now() + SETTINGS_INTERVAL;

@@ -50,6 +50,10 @@ pub(crate) struct Log {
     pub(super) probe: watch::Sender<Probe>,
     /// Why the topic no longer matches the store. This lasts until a restart.
     pub(super) loss: OnceLock<String>,
+    /// The id of the cluster from which a mirror copies the topic. Each lookup of the end checks it again while it is set.
+    pub(super) mirror_source: watch::Sender<Option<String>>,
+    /// Makes the next lookup of the end read the topic's settings.
+    pub(super) are_settings_stale: AtomicBool,
     is_loaded: AtomicBool,
 }
 
@@ -64,6 +68,8 @@ impl Log {
             requests: watch::Sender::default(),
             probe: watch::Sender::new(Probe { request: 0, end: Ok(0) }),
             loss: OnceLock::new(),
+            mirror_source: watch::Sender::default(),
+            are_settings_stale: AtomicBool::new(false),
             is_loaded: AtomicBool::new(false),
         }
     }
@@ -101,6 +107,23 @@ impl Log {
     pub(crate) fn problem(&self) -> Option<Error> {
         let (Problem::Unavailable(reason) | Problem::Unusable(reason)) = self.probe.borrow().end.clone().err()?;
         Some(Error::new(ErrorCode::Store, format!("The registry cannot use topic {}: {reason}", self.partition.topic)))
+    }
+
+    /// Fails while the topic is mirrored, since only the source's registry may assign ids.
+    pub(crate) fn check_writable(&self) -> Result<(), Error> {
+        let Some(source) = self.mirror_source.borrow().clone() else { return Ok(()) };
+        let message = format!(
+            "The registry is read-only, because a mirror copies topic {} from cluster {source}. Make the change in the \
+             registry of that cluster, or find the mirror with `odradek mirror list` and end it with `odradek mirror \
+             promote` or `odradek mirror failover`.",
+            self.partition.topic
+        );
+        Err(Error::new(ErrorCode::NotPermitted, message))
+    }
+
+    /// Reports that the brokers have rejected a write as they do for a mirrored topic.
+    pub(crate) fn mark_settings_stale(&self) {
+        self.are_settings_stale.store(true, Ordering::Relaxed);
     }
 
     /// Whether a person must act before the registry can write again.
