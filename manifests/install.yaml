@@ -6269,6 +6269,484 @@ spec:
     subresources:
       status: {}
 ---
+apiVersion: apiextensions.k8s.io/v1
+kind: CustomResourceDefinition
+metadata:
+  name: mirrors.odradek.dev
+spec:
+  group: odradek.dev
+  names:
+    categories:
+    - odradek
+    kind: Mirror
+    plural: mirrors
+    shortNames:
+    - odm
+    singular: mirror
+  scope: Namespaced
+  versions:
+  - additionalPrinterColumns:
+    - jsonPath: .spec.clusterRef.name
+      name: Cluster
+      type: string
+    - jsonPath: .status.conditions[?(@.type=="Ready")].status
+      name: Ready
+      type: string
+    - jsonPath: .status.conditions[?(@.type=="Ready")].reason
+      name: Reason
+      type: string
+    - jsonPath: .status.conditions[?(@.type=="CaughtUp")].status
+      name: Caught up
+      type: string
+    - jsonPath: .status.mirrorId
+      name: Id
+      type: string
+    - jsonPath: .spec.source.bootstrapServers
+      name: Source
+      priority: 1
+      type: string
+    - jsonPath: .metadata.creationTimestamp
+      name: Age
+      type: date
+    name: v1alpha1
+    schema:
+      openAPIV3Schema:
+        description: >-
+          Copies topics and their groups' offsets from another Kafka cluster. Each record
+          keeps its offset.
+        properties:
+          spec:
+            description: The desired state.
+            properties:
+              bytesPerSecond:
+                description: >-
+                  The most bytes per second that each broker copies, such as 50Mi. By default
+                  there is no limit.
+                maxLength: 18
+                maximum: 2147483647
+                pattern: ^[0-9]{1,12}(\.[0-9]{1,3})?([KMG]i|[kMG])?$
+                x-kubernetes-int-or-string: true
+              clusterRef:
+                description: |-
+                  The Cluster that receives the topics. It must be in the namespace of the Mirror, and cannot change once the mirror
+                  exists.
+                properties:
+                  name:
+                    description: Name of the Cluster.
+                    maxLength: 32
+                    minLength: 1
+                    pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?$
+                    type: string
+                  namespace:
+                    description: |-
+                      Namespace of the Cluster. Defaults to the namespace of this resource. If the two differ, the Cluster must allow
+                      this resource's namespace in spec.access.
+                    maxLength: 63
+                    minLength: 1
+                    pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?$
+                    type: string
+                required:
+                - name
+                type: object
+              failover:
+                description: >-
+                  Makes topics writable at once, without the source. Records that were not copied
+                  yet are lost.
+                properties:
+                  force:
+                    description: >-
+                      If true, also fails over compacted topics whose first copy is incomplete, and
+                      which may therefore lack whole keys.
+                    type: boolean
+                  mirrorId:
+                    description: >-
+                      The value of status.mirrorId. With any other id the field has no effect, so an
+                      old file cannot affect a new mirror.
+                    maxLength: 22
+                    pattern: ^[-A-Za-z0-9_]{22}$
+                    type: string
+                  topics:
+                    description: >-
+                      Names of the topics. Defaults to all topics of the mirror, including those that
+                      it creates later.
+                    items:
+                      maxLength: 249
+                      minLength: 1
+                      pattern: ^[a-zA-Z0-9._-]+$
+                      type: string
+                    maxItems: 1000
+                    minItems: 1
+                    type: array
+                    x-kubernetes-list-type: atomic
+                required:
+                - mirrorId
+                type: object
+              groups:
+                description: >-
+                  The groups whose offsets are copied. Defaults to all groups. An empty include
+                  selects none.
+                properties:
+                  exclude:
+                    description: It must match none of these.
+                    items:
+                      maxLength: 249
+                      minLength: 1
+                      type: string
+                    maxItems: 1000
+                    type: array
+                    x-kubernetes-list-type: atomic
+                  include:
+                    description: A name has to match one of these patterns.
+                    items:
+                      maxLength: 249
+                      minLength: 1
+                      type: string
+                    maxItems: 1000
+                    type: array
+                    x-kubernetes-list-type: atomic
+                required:
+                - include
+                type: object
+              promote:
+                description: >-
+                  Makes topics writable once they are complete. Removing a topic from this field
+                  reverts nothing.
+                properties:
+                  mirrorId:
+                    description: >-
+                      The value of status.mirrorId. With any other id the field has no effect, so an
+                      old file cannot affect a new mirror.
+                    maxLength: 22
+                    pattern: ^[-A-Za-z0-9_]{22}$
+                    type: string
+                  topics:
+                    description: >-
+                      Names of the topics. Defaults to all topics of the mirror, including those that
+                      it creates later.
+                    items:
+                      maxLength: 249
+                      minLength: 1
+                      pattern: ^[a-zA-Z0-9._-]+$
+                      type: string
+                    maxItems: 1000
+                    minItems: 1
+                    type: array
+                    x-kubernetes-list-type: atomic
+                required:
+                - mirrorId
+                type: object
+              reuse:
+                description: >-
+                  Lets the mirror continue topics that already contain records, if their last
+                  batches equal those of the source.
+                properties:
+                  mirrorId:
+                    description: >-
+                      The value of status.mirrorId. With any other id the field has no effect, so an
+                      old file cannot affect a new mirror.
+                    maxLength: 22
+                    pattern: ^[-A-Za-z0-9_]{22}$
+                    type: string
+                  topics:
+                    description: Names of the topics.
+                    items:
+                      maxLength: 249
+                      minLength: 1
+                      pattern: ^[a-zA-Z0-9._-]+$
+                      type: string
+                    maxItems: 1000
+                    minItems: 1
+                    type: array
+                    x-kubernetes-list-type: atomic
+                required:
+                - mirrorId
+                - topics
+                type: object
+              source:
+                description: The cluster from which the topics are copied.
+                properties:
+                  authentication:
+                    description: How the brokers log in. By default they do not.
+                    properties:
+                      type:
+                        description: The mechanism.
+                        enum:
+                        - plain
+                        - scram-sha-256
+                        - scram-sha-512
+                        - tls
+                        type: string
+                    required:
+                    - type
+                    type: object
+                  bootstrapServers:
+                    description: Addresses of the source's brokers as HOST:PORT, separated by commas.
+                    maxLength: 4096
+                    minLength: 1
+                    type: string
+                  secretName:
+                    description: |-
+                      A Secret with the keys of a User's Secret: username and password, or user.crt and user.key. With TLS, its ca.crt
+                      replaces the public CAs. A changed Secret is sent to the brokers within a minute.
+                    maxLength: 253
+                    minLength: 1
+                    pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
+                    type: string
+                  tls:
+                    description: Whether the connections use TLS. Defaults to false.
+                    type: boolean
+                required:
+                - bootstrapServers
+                type: object
+              state:
+                description: Whether a mirror copies.
+                enum:
+                - Running
+                - Paused
+                type: string
+              topics:
+                description: |-
+                  The topics to copy. No pattern matches `_schemas` or a name that begins with two underscores. A topic that no longer
+                  matches stays read-only.
+                properties:
+                  exclude:
+                    description: It must match none of these.
+                    items:
+                      maxLength: 249
+                      minLength: 1
+                      type: string
+                    maxItems: 1000
+                    type: array
+                    x-kubernetes-list-type: atomic
+                  include:
+                    description: A name has to match one of these patterns.
+                    items:
+                      maxLength: 249
+                      minLength: 1
+                      type: string
+                    maxItems: 1000
+                    type: array
+                    x-kubernetes-list-type: atomic
+                required:
+                - include
+                type: object
+            required:
+            - clusterRef
+            - source
+            - topics
+            type: object
+          status:
+            default:
+              conditions:
+              - lastTransitionTime: "1970-01-01T00:00:00Z"
+                message: waiting for the operator to reconcile this resource
+                reason: NotReconciled
+                status: Unknown
+                type: Ready
+            description: The observed state.
+            properties:
+              conditions:
+                default:
+                - lastTransitionTime: "1970-01-01T00:00:00Z"
+                  message: waiting for the operator to reconcile this resource
+                  reason: NotReconciled
+                  status: Unknown
+                  type: Ready
+                description: Ready, Reconciling, Stalled and CaughtUp.
+                items:
+                  properties:
+                    lastTransitionTime:
+                      description: Time of the last change of the status.
+                      format: date-time
+                      type: string
+                    message:
+                      description: Human-readable details, and how to fix a problem.
+                      maxLength: 32768
+                      type: string
+                    observedGeneration:
+                      description: Generation of the spec that the condition describes.
+                      format: int64
+                      minimum: 0
+                      type: integer
+                    reason:
+                      description: Machine-readable reason for the last transition.
+                      maxLength: 1024
+                      minLength: 1
+                      pattern: ^[A-Za-z]([A-Za-z0-9_,:]*[A-Za-z0-9_])?$
+                      type: string
+                    status:
+                      description: True, False or Unknown.
+                      enum:
+                      - "True"
+                      - "False"
+                      - Unknown
+                      type: string
+                    type:
+                      description: Type of the condition.
+                      maxLength: 316
+                      type: string
+                  required:
+                  - lastTransitionTime
+                  - message
+                  - reason
+                  - status
+                  - type
+                  type: object
+                maxItems: 32
+                type: array
+                x-kubernetes-list-map-keys:
+                - type
+                x-kubernetes-list-type: map
+              credentials:
+                description: Which credentials the operator has sent to the brokers, who never return them.
+                properties:
+                  hash:
+                    description: >-
+                      A hash that changes with the credentials. It is salted with the uid of the
+                      Secret.
+                    maxLength: 64
+                    type: string
+                  sentAt:
+                    description: When they were sent.
+                    format: date-time
+                    type: string
+                required:
+                - hash
+                - sentAt
+                type: object
+              lags:
+                description: The ten topics with the largest lags.
+                items:
+                  description: How far a topic is behind the source.
+                  properties:
+                    lag:
+                      description: Number of offsets that are still to be copied, in all partitions.
+                      format: int64
+                      type: integer
+                    topic:
+                      description: Name of the topic.
+                      maxLength: 249
+                      type: string
+                  required:
+                  - lag
+                  - topic
+                  type: object
+                maxItems: 10
+                type: array
+                x-kubernetes-list-type: atomic
+              mirrorId:
+                description: >-
+                  The id for spec.reuse, spec.promote and spec.failover. A mirror that is created
+                  again has a new id.
+                maxLength: 22
+                type: string
+              observedGeneration:
+                description: Generation of the spec that this status describes.
+                format: int64
+                type: integer
+              problems:
+                description: The ten most serious problems that the brokers report.
+                items:
+                  description: A problem that the brokers report.
+                  properties:
+                    message:
+                      description: What has happened, and the next step.
+                      maxLength: 1024
+                      type: string
+                    partition:
+                      description: Number of the partition, unless the problem concerns all of them.
+                      format: int32
+                      type: integer
+                    reason:
+                      description: Machine-readable reason.
+                      maxLength: 64
+                      type: string
+                    topic:
+                      description: Name of the topic, unless the problem concerns the whole mirror.
+                      maxLength: 249
+                      type: string
+                  required:
+                  - message
+                  - reason
+                  type: object
+                maxItems: 10
+                type: array
+                x-kubernetes-list-type: atomic
+              sourceClusterId:
+                description: The cluster id of the source, once it has responded.
+                maxLength: 256
+                type: string
+              syncPoint:
+                description: |-
+                  Everything that the source had committed until this time is also here, except for failed topics and topics in their
+                  first copy.
+                format: date-time
+                type: string
+              topics:
+                description: The number of topics in each state.
+                properties:
+                  checking:
+                    default: 0
+                    description: Existing topics that are being compared with the source.
+                    format: int32
+                    type: integer
+                  copying:
+                    default: 0
+                    description: Topics in their first copy.
+                    format: int32
+                    type: integer
+                  failedOver:
+                    default: 0
+                    description: Topics that are writable, and may lack the source's newest records.
+                    format: int32
+                    type: integer
+                  mirroring:
+                    default: 0
+                    description: Topics that have caught up at least once.
+                    format: int32
+                    type: integer
+                  promoted:
+                    default: 0
+                    description: Topics that were complete, and are writable.
+                    format: int32
+                    type: integer
+                  promoting:
+                    default: 0
+                    description: Topics that become writable once they are complete.
+                    format: int32
+                    type: integer
+                  skipped:
+                    default: 0
+                    description: Topics that the patterns match, but that cannot be mirrored.
+                    format: int32
+                    type: integer
+                  stopped:
+                    default: 0
+                    description: Read-only topics that the patterns no longer match.
+                    format: int32
+                    type: integer
+                type: object
+              updatedAt:
+                description: |-
+                  When the operator last changed the sync point, the lags or the problems. It does so once a minute, and whenever a
+                  condition or a count changes.
+                format: date-time
+                type: string
+            type: object
+        required:
+        - spec
+        title: Mirror
+        type: object
+        x-kubernetes-validations:
+        - message: metadata.name must have at most 63 characters
+          rule: self.metadata.name.size() <= 63
+        - message: spec.clusterRef cannot change once the mirror exists; create another Mirror
+          rule: "!has(oldSelf.status) || !has(oldSelf.status.mirrorId) || self.spec.clusterRef == oldSelf.spec.clusterRef"
+    served: true
+    storage: true
+    subresources:
+      status: {}
+---
 # The operator without the definitions, as rendered by the chart odradek-operator with default values.
 ---
 apiVersion: v1
@@ -6296,7 +6774,7 @@ metadata:
     app.kubernetes.io/part-of: odradek
 rules:
 - apiGroups: [odradek.dev]
-  resources: [clusters, topics, groups]
+  resources: [clusters, topics, groups, mirrors]
   verbs: [get, list, watch, patch]
 - apiGroups: [odradek.dev]
   resources: [teams, connects, connectors, captures]
@@ -6305,7 +6783,7 @@ rules:
   resources: [users]
   verbs: [get, list, watch, create, patch, delete]
 - apiGroups: [odradek.dev]
-  resources: [clusters/status, topics/status, groups/status, users/status, teams/status, connects/status, connectors/status, captures/status]
+  resources: [clusters/status, topics/status, groups/status, users/status, teams/status, connects/status, connectors/status, captures/status, mirrors/status]
   verbs: [patch]
 - apiGroups: [odradek.dev]
   resources: [clusters/finalizers, topics/finalizers, users/finalizers]
@@ -6536,7 +7014,7 @@ metadata:
     rbac.authorization.k8s.io/aggregate-to-edit: "true"
 rules:
 - apiGroups: [odradek.dev]
-  resources: [clusters, topics, groups, users, teams, connects, connectors, captures]
+  resources: [clusters, topics, groups, users, teams, connects, connectors, captures, mirrors]
   verbs: [get, list, watch]
 - apiGroups: [odradek.dev]
   resources: [topics, groups, users, teams, connects, connectors, captures]
@@ -6557,5 +7035,5 @@ metadata:
     rbac.authorization.k8s.io/aggregate-to-view: "true"
 rules:
 - apiGroups: [odradek.dev]
-  resources: [clusters, topics, groups, users, teams, connects, connectors, captures]
+  resources: [clusters, topics, groups, users, teams, connects, connectors, captures, mirrors]
   verbs: [get, list, watch]

@@ -26,7 +26,7 @@ metadata:
     app.kubernetes.io/part-of: odradek
 rules:
 - apiGroups: [odradek.dev]
-  resources: [clusters, topics, groups]
+  resources: [clusters, topics, groups, mirrors]
   verbs: [get, list, watch, patch]
 - apiGroups: [odradek.dev]
   resources: [teams, connects, connectors, captures]
@@ -35,7 +35,7 @@ rules:
   resources: [users]
   verbs: [get, list, watch, create, patch, delete]
 - apiGroups: [odradek.dev]
-  resources: [clusters/status, topics/status, groups/status, users/status, teams/status, connects/status, connectors/status, captures/status]
+  resources: [clusters/status, topics/status, groups/status, users/status, teams/status, connects/status, connectors/status, captures/status, mirrors/status]
   verbs: [patch]
 - apiGroups: [odradek.dev]
   resources: [clusters/finalizers, topics/finalizers, users/finalizers]
@@ -266,7 +266,7 @@ metadata:
     rbac.authorization.k8s.io/aggregate-to-edit: "true"
 rules:
 - apiGroups: [odradek.dev]
-  resources: [clusters, topics, groups, users, teams, connects, connectors, captures]
+  resources: [clusters, topics, groups, users, teams, connects, connectors, captures, mirrors]
   verbs: [get, list, watch]
 - apiGroups: [odradek.dev]
   resources: [topics, groups, users, teams, connects, connectors, captures]
@@ -287,5 +287,5 @@ metadata:
     rbac.authorization.k8s.io/aggregate-to-view: "true"
 rules:
 - apiGroups: [odradek.dev]
-  resources: [clusters, topics, groups, users, teams, connects, connectors, captures]
+  resources: [clusters, topics, groups, users, teams, connects, connectors, captures, mirrors]
   verbs: [get, list, watch]

@@ -5,7 +5,7 @@ use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::CustomRe
 use kube_core::CustomResourceExt;
 use serde_json::{Value, json};
 
-use crate::{Capture, Cluster, Connect, Connector, Group, Kind, Team, Topic, User};
+use crate::{Capture, Cluster, Connect, Connector, Group, Kind, Mirror, Team, Topic, User};
 
 /// All definitions, in the order of their installation.
 ///
@@ -24,6 +24,7 @@ pub fn definitions() -> Vec<CustomResourceDefinition> {
                 Kind::Connect => Connect::crd(),
                 Kind::Connector => Connector::crd(),
                 Kind::Capture => Capture::crd(),
+                Kind::Mirror => Mirror::crd(),
             };
             let mut json = serde_json::to_value(derived).expect("a CustomResourceDefinition is plain JSON");
             let schema = &mut json["spec"]["versions"][0]["schema"]["openAPIV3Schema"];

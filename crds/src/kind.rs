@@ -24,11 +24,13 @@ pub enum Kind {
     Connector,
     /// Writes topics of a Cluster to tables.
     Capture,
+    /// Copies topics of another cluster into a Cluster.
+    Mirror,
 }
 
 impl Kind {
     /// All kinds, in the order of their installation.
-    pub const ALL: [Self; 8] = [
+    pub const ALL: [Self; 9] = [
         Self::Cluster,
         Self::Topic,
         Self::Group,
@@ -37,6 +39,7 @@ impl Kind {
         Self::Connect,
         Self::Connector,
         Self::Capture,
+        Self::Mirror,
     ];
 
     /// The kind with this value in the field `kind`. The caller has to check the API group.
@@ -55,6 +58,7 @@ impl Kind {
             Self::Connect => "Connect",
             Self::Connector => "Connector",
             Self::Capture => "Capture",
+            Self::Mirror => "Mirror",
         }
     }
 
@@ -69,6 +73,7 @@ impl Kind {
             Self::Connect => "connects.odradek.dev",
             Self::Connector => "connectors.odradek.dev",
             Self::Capture => "captures.odradek.dev",
+            Self::Mirror => "mirrors.odradek.dev",
         }
     }
 
@@ -88,6 +93,7 @@ impl Kind {
             Self::Connect => "odcn",
             Self::Connector => "odctr",
             Self::Capture => "odcp",
+            Self::Mirror => "odm",
         }
     }
 }

@@ -35,6 +35,16 @@ pub(crate) fn quantities(_: &mut SchemaGenerator) -> Schema {
     })
 }
 
+/// A number of bytes, such as 1000 or 50Mi. A larger plain number would make the resource unreadable.
+pub(crate) fn bytes(_: &mut SchemaGenerator) -> Schema {
+    json_schema!({
+        "pattern": r"^[0-9]{1,12}(\.[0-9]{1,3})?([KMG]i|[kMG])?$",
+        "maxLength": 18,
+        "maximum": i32::MAX,
+        "x-kubernetes-int-or-string": true,
+    })
+}
+
 /// Labels, annotations, node selectors.
 pub(crate) fn string_map(_: &mut SchemaGenerator) -> Schema {
     json_schema!({

@@ -12,7 +12,10 @@ use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::{
 use kube_core::CustomResourceExt as _;
 use serde_json::{Value, json};
 
-use crate::{Capture, CaptureStatus, Cluster, ClusterStatus, Connect, ConnectStatus, Connector, ConnectorStatus};
+use crate::{
+    Capture, CaptureStatus, Cluster, ClusterStatus, Connect, ConnectStatus, Connector, ConnectorStatus, Mirror,
+    MirrorStatus,
+};
 
 macro_rules! impl_truncated {
     ($resource:ty, $status:ty) => {
@@ -34,6 +37,7 @@ impl_truncated!(Capture, CaptureStatus);
 impl_truncated!(Cluster, ClusterStatus);
 impl_truncated!(Connect, ConnectStatus);
 impl_truncated!(Connector, ConnectorStatus);
+impl_truncated!(Mirror, MirrorStatus);
 
 fn status_schema(mut definition: CustomResourceDefinition) -> Option<JSONSchemaProps> {
     definition.spec.versions.pop()?.schema?.open_api_v3_schema?.properties?.remove("status")

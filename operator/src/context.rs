@@ -18,7 +18,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use k8s_openapi::jiff::Timestamp;
 use kube::Client;
 use kube::runtime::events::{Event, EventType, Recorder, Reporter};
-use odradek_crds::{Capture, Cluster, Connect, Connector, Group, Team, Topic, User};
+use odradek_crds::{Capture, Cluster, Connect, Connector, Group, Mirror, Team, Topic, User};
 use odradek_plan::OPERATOR;
 use odradek_plan::cluster::operator_settings::OperatorSettings;
 use odradek_plan::kafka::Kafka;
@@ -77,6 +77,8 @@ pub struct Context {
     pub connectors: Cache<Connector>,
     /// The Captures of all watched namespaces, without the fields that `controllers/cached.rs` removes.
     pub captures: Cache<Capture>,
+    /// The Mirrors of all watched namespaces, also without these fields.
+    pub mirrors: Cache<Mirror>,
     /// Client of the workers of Connects.
     pub connect_workers: ConnectWorkers,
     /// The growth of namespaces with limits.
@@ -128,6 +130,7 @@ impl Context {
             connects: Cache::default(),
             connectors: Cache::default(),
             captures: Cache::default(),
+            mirrors: Cache::default(),
             connect_workers: ConnectWorkers::default(),
             grants: Grants::default(),
             acl_changes: AclChanges::default(),
@@ -151,6 +154,7 @@ impl Context {
             connects: self.connects.clone(),
             connectors: self.connectors.clone(),
             captures: self.captures.clone(),
+            mirrors: self.mirrors.clone(),
         });
     }
 

@@ -47,7 +47,7 @@ use crate::managed::{self, Reconcile};
 use crate::metrics::Metrics;
 use crate::reconcile_error::ReconcileError;
 use crate::triggers::{self, ChangeTracker, NamespacedName};
-use crate::{capture, cluster, connect, connector, team, unreadable, user};
+use crate::{capture, cluster, connect, connector, mirror, team, unreadable, user};
 
 /// Maximum number of concurrent reconciliations of Clusters. Each makes about 20 calls and mostly waits. One namespace gets
 /// at most half of them.
@@ -130,6 +130,7 @@ pub async fn run(scope: Scope, context: Arc<Context>) {
             Kind::Connect => controllers.spawn(run_connects(scope, own)),
             Kind::Connector => controllers.spawn(run_connectors(scope, own)),
             Kind::Capture => controllers.spawn(run_captures(scope, own)),
+            Kind::Mirror => controllers.spawn(run_mirrors(scope, own)),
         };
     }
     controllers.join_all().await;
@@ -267,6 +268,22 @@ async fn run_captures(scope: Scope, context: Arc<Context>) {
             }
             let cluster = context.clusters.get(&key);
             capture::reconcile(&resource, cluster.as_ref().and_then(|cached| cached.0.as_ref().ok()), &context).await
+        })
+    })
+    .await;
+}
+
+async fn run_mirrors(scope: Scope, context: Arc<Context>) {
+    let (store, queue) = watch(mirror::KIND, &scope, &context, &context.mirrors, |_| {});
+    let is_routine = |_: &_| false;
+    work(mirror::KIND, CLUSTER_CONCURRENCY, &context, store, queue, is_routine, move |resource, context| {
+        let scope = scope.clone();
+        Box::pin(async move {
+            let key = odradek_plan::mirror::validate::cluster_key(&resource);
+            let Some(cluster) = referenced_cluster(&key, &scope, &context).await else {
+                return Ok(Action::requeue(ERROR_RETRY));
+            };
+            mirror::reconcile(&resource, &cluster, &context).await
         })
     })
     .await;

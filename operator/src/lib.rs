@@ -27,6 +27,7 @@ pub mod http;
 pub mod live_cluster;
 mod managed;
 pub mod metrics;
+mod mirror;
 pub mod options;
 mod owned_objects;
 pub mod planted;

@@ -58,6 +58,12 @@ pub enum PlantedBug {
     DeletedTeamNotRevoked,
     /// A User reports that its ServiceAccount is gone, but keeps its permissions.
     DeletedServiceAccountNotRevoked,
+    /// `spec.failover` of an old file applies to a new mirror.
+    StaleMirrorIdAccepted,
+    /// A Mirror whose Secret is missing is not failed over.
+    FailoverNeedsSecret,
+    /// The deletion of a Mirror in another namespace deletes the Cluster's mirror of that name.
+    ForeignMirrorDeletes,
 }
 
 /// The planted bug that is switched on, if any.

@@ -40,7 +40,7 @@ capabilities:
 {{/* What the operator may do where its resources are: the same in a ClusterRole and a Role. */}}
 {{- define "odradek-operator.rules" -}}
 - apiGroups: [odradek.dev]
-  resources: [clusters, topics, groups]
+  resources: [clusters, topics, groups, mirrors]
   verbs: [get, list, watch, patch]
 - apiGroups: [odradek.dev]
   resources: [teams, connects, connectors, captures]
@@ -49,7 +49,7 @@ capabilities:
   resources: [users]
   verbs: [get, list, watch, create, patch, delete]
 - apiGroups: [odradek.dev]
-  resources: [clusters/status, topics/status, groups/status, users/status, teams/status, connects/status, connectors/status, captures/status]
+  resources: [clusters/status, topics/status, groups/status, users/status, teams/status, connects/status, connectors/status, captures/status, mirrors/status]
   verbs: [patch]
 - apiGroups: [odradek.dev]
   resources: [clusters/finalizers, topics/finalizers, users/finalizers]

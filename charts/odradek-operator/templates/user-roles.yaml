@@ -23,7 +23,7 @@ metadata:
     {{- end }}
 rules:
 - apiGroups: [odradek.dev]
-  resources: [clusters, topics, groups, users, teams, connects, connectors, captures]
+  resources: [clusters, topics, groups, users, teams, connects, connectors, captures, mirrors]
   verbs: [get, list, watch]
 {{- if eq $role "tenant" }}
 - apiGroups: [odradek.dev]

@@ -12,13 +12,14 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use futures::future::BoxFuture;
+pub use odradek_security::mirror_request::{MirrorAction, MirrorRequest};
 pub use odradek_status_api::{
     BrokerView, ClusterView, DynamicSettingView, LeaderlessView, RestoreView, StopBlocker, StopCheck,
 };
 pub use odradek_wire::messages::{
-    BackupReport, CausedLoad, CurrentTraffic, LoadAverages, LoadReport, LogDirFindings, MovedPartition,
-    PartitionLoadReport, ReplicaFinding, ReplicaFindings, SetAsideLogDir, TieredStorageReport, TopicLoadReport,
-    TrafficRates,
+    BackupReport, CausedLoad, CurrentTraffic, LoadAverages, LoadReport, LogDirFindings, MirrorDescription,
+    MovedPartition, PartitionLoadReport, ReplicaFinding, ReplicaFindings, SetAsideLogDir, TieredStorageReport,
+    TopicLoadReport, TrafficRates,
 };
 use thiserror::Error;
 
@@ -72,6 +73,8 @@ pub struct TopicView {
     pub uneven_partitions: i32,
     /// Settings of the topic itself, without the brokers' defaults.
     pub config: BTreeMap<String, String>,
+    /// Whether a mirror makes the topic read-only. Its source then decides the number of partitions.
+    pub is_mirrored: bool,
 }
 
 /// A topic to create.
@@ -153,10 +156,30 @@ pub trait KafkaGroups: Send + Sync {
     fn delete_group<'a>(&'a self, cluster: &'a ClusterKey, group: &'a str) -> KafkaFuture<'a, bool>;
 }
 
+/// Requests about mirrors. All calls have a timeout.
+pub trait KafkaMirrors: Send + Sync {
+    /// Describes a mirror; `None` if it does not exist, even if the topics of a deleted one remain.
+    ///
+    /// # Errors
+    /// Fails if the brokers cannot be reached or reject the request.
+    fn mirror<'a>(&'a self, cluster: &'a ClusterKey, name: &'a str) -> KafkaFuture<'a, Option<MirrorDescription>>;
+
+    /// Changes a mirror or its topics.
+    ///
+    /// # Errors
+    /// Fails if the brokers cannot be reached or reject the change. The code for a missing mirror is `RESOURCE_NOT_FOUND`.
+    fn alter_mirror<'a>(
+        &'a self,
+        cluster: &'a ClusterKey,
+        name: &'a str,
+        request: &'a MirrorRequest,
+    ) -> KafkaFuture<'a, ()>;
+}
+
 /// Requests to Kafka clusters. All calls have a timeout.
 ///
 /// `ask` lists the ids of the brokers that may be asked, those that are most likely to answer first.
-pub trait Kafka: KafkaGroups + KafkaUsers + Send + Sync {
+pub trait Kafka: KafkaGroups + KafkaMirrors + KafkaUsers + Send + Sync {
     /// Describes the cluster.
     ///
     /// # Errors

@@ -6,8 +6,8 @@
 //! `odradek dev --file` and `odradek convert` use the same code without Kubernetes. The crate must not depend on a
 //! Kubernetes client, which takes minutes to compile. Only [`kafka`], the client that talks to the brokers, does I/O.
 //!
-//! There is a module for each kind of resource: `Cluster`, `Topic`, `Group`, `User`, `Team`, `Connect`, `Connector`
-//! and `Capture`. Start reading at `topic` for a small example, and then read `cluster`.
+//! There is a module for each kind of resource: `Cluster`, `Topic`, `Group`, `User`, `Team`, `Connect`, `Connector`,
+//! `Capture` and `Mirror`. Start reading at `topic` for a small example, and then read `cluster`.
 
 pub mod audit;
 pub mod balancing;
@@ -24,6 +24,7 @@ pub mod fingerprint;
 pub mod group;
 pub mod kafka;
 pub mod managed;
+pub mod mirror;
 pub mod ownership;
 pub mod pause;
 pub mod placement;

@@ -2,8 +2,8 @@
 //! Bounds the memory of the caches, whatever the resources contain.
 //!
 //! Topics, Groups and Users come in thousands, and each reconciliation reads its resource again. Their caches therefore keep only
-//! the few fields that triggers, conflicts and metrics need. The same holds for Teams and Captures. The other kinds are cached
-//! whole, and each namespace has a budget for large ones.
+//! the few fields that triggers, conflicts and metrics need. The same holds for Teams, Captures and Mirrors. The other kinds are
+//! cached whole, and each namespace has a budget for large ones.
 
 use std::collections::HashMap;
 use std::fmt::Debug;
@@ -15,7 +15,8 @@ use kube::api::ObjectMeta;
 use kube::core::DeserializeGuard;
 use kube::core::error_boundary::InvalidObject;
 use kube::runtime::watcher::Event;
-use odradek_crds::{Capture, Cluster, Connect, Connector, Group, Team, Topic, User, names};
+use odradek_crds::mirror::Patterns;
+use odradek_crds::{Capture, Cluster, Connect, Connector, Group, Mirror, Team, Topic, User, names};
 use odradek_model::{DEAD_LETTER_TOPIC, TopicName};
 use odradek_plan::managed::settings::is_shortened;
 use parking_lot::Mutex;
@@ -99,6 +100,22 @@ impl Cached for Capture {
             status.tables = Vec::new();
             // An alert needs `Reconciling` too.
             status.conditions.retain(|of| ["Ready", "Reconciling", "Stalled", "Paused"].contains(&of.type_.as_str()));
+            status.conditions.iter_mut().for_each(|condition| condition.message = String::new());
+        }
+        reduce(&mut self.metadata, None);
+        true
+    }
+}
+
+impl Cached for Mirror {
+    fn reduce(&mut self) -> bool {
+        let spec = &mut self.spec;
+        (spec.topics, spec.groups, spec.source.bootstrap_servers) = (Patterns::default(), None, String::new());
+        (spec.reuse, spec.promote, spec.failover) = (None, None, None);
+        if let Some(status) = &mut self.status {
+            (status.lags, status.problems) = (Vec::new(), Vec::new());
+            let needed = ["Ready", "Reconciling", "Stalled", "Paused", "CaughtUp"];
+            status.conditions.retain(|of| needed.contains(&of.type_.as_str()));
             status.conditions.iter_mut().for_each(|condition| condition.message = String::new());
         }
         reduce(&mut self.metadata, None);

@@ -18,7 +18,7 @@ use odradek_plan::connect::revision::given_secrets;
 use odradek_plan::kafka::ClusterKey;
 use odradek_plan::managed::limits;
 use odradek_plan::managed::resource::{self, ManagedResource};
-use odradek_plan::{capture, connect, group, team, user};
+use odradek_plan::{capture, connect, group, mirror, team, user};
 
 use crate::caches::Cache;
 use crate::cluster;
@@ -71,6 +71,7 @@ pub(super) fn of_clusters(context: Arc<Context>) -> impl FnMut(&Event<Deserializ
                 context.teams.trigger(|of| team::cluster_key(of) == key);
                 context.connects.trigger(|of| connect::validate::cluster_key(of) == key);
                 context.captures.trigger(|of| capture::validate::cluster_key(of) == key);
+                context.mirrors.trigger(|of| mirror::validate::cluster_key(of) == key);
             }
             let concerns_all = differs(|hashes| hashes.for_all_topics);
             trigger_managed(&context.topics, &key, concerns_all);
@@ -250,7 +251,8 @@ fn has_rival(ranks: &[Rank], own: &Rank) -> bool {
     ranks.iter().any(|rank| rank.cluster == own.cluster && rank.uid != own.uid)
 }
 
-/// Triggers the resources that read a Secret. After a list all of them, since changes may have been missed. Captures are polled anyway.
+/// Triggers the resources that read a Secret. After a list all of them, since changes may have been missed. Captures and Mirrors are
+/// polled anyway.
 pub(super) fn of_secrets(event: &Event<PartialObjectMeta<Secret>>, context: &Context) {
     let secret = match event {
         _ if context.planted.has(PlantedBug::SecretsNotWatched) => return,
@@ -272,6 +274,9 @@ pub(super) fn of_secrets(event: &Event<PartialObjectMeta<Secret>>, context: &Con
         of.metadata.namespace == *namespace
             && (capture::secrets::names(of).contains(name.as_str()) || own().contains(name))
     });
+    context
+        .mirrors
+        .trigger(|of| of.metadata.namespace == *namespace && of.spec.source.secret_name.as_ref() == Some(name));
     let is_reader = |cluster: &Cluster| cluster.metadata.namespace == *namespace && reads(cluster, secret);
     check_certificates(context, is_reader);
     context.clusters.trigger(|cluster| {

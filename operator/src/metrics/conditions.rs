@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use kube::Resource;
-use odradek_crds::{Capture, Cluster, Connect, Connector, ConnectorStatus, Group, Team, Topic, User};
+use odradek_crds::{Capture, Cluster, Connect, Connector, ConnectorStatus, Group, Mirror, Team, Topic, User};
 use odradek_plan::balancing::needs_attention;
 use parking_lot::Mutex;
 use prometheus_client::collector::Collector;
@@ -36,6 +36,8 @@ pub struct Resources {
     pub connectors: Cache<Connector>,
     /// As for Clusters. The pod has the series of the tables.
     pub captures: Cache<Capture>,
+    /// As for Clusters. The brokers have the series of the copying.
+    pub mirrors: Cache<Mirror>,
 }
 
 /// Reports the conditions of the resources that it was given last.
@@ -51,7 +53,7 @@ impl ConditionCollector {
 impl Collector for ConditionCollector {
     fn encode(&self, mut encoder: DescriptorEncoder) -> fmt::Result {
         let Some(resources) = self.0.lock().clone() else { return Ok(()) };
-        let help = "1 for the present status of each condition of a Cluster, Connect, Connector or Capture, and of Stalled of the other kinds";
+        let help = "1 for the present status of each condition of a Cluster, Connect, Connector, Capture or Mirror, and of Stalled of the other kinds";
         let mut series = encoder.encode_descriptor("condition", help, None, MetricType::Gauge)?;
         // The API server accepts any text as a type, also from other programs, and labels are not escaped.
         let is_plain = |type_: &str| !type_.contains(['"', '\\', '\n']);
@@ -64,6 +66,7 @@ impl Collector for ConditionCollector {
         encode(&mut series, &resources.connects, |connect| Some(&connect.status.as_ref()?.conditions), is_plain)?;
         encode(&mut series, &resources.connectors, |of| Some(&of.status.as_ref()?.conditions), is_plain)?;
         encode(&mut series, &resources.captures, |of| Some(&of.status.as_ref()?.conditions), is_plain)?;
+        encode(&mut series, &resources.mirrors, |of| Some(&of.status.as_ref()?.conditions), is_plain)?;
         encode_connectors(&mut encoder, &resources.connectors)
     }
 }

@@ -28,7 +28,7 @@ pub(crate) const LIMIT_EXCEEDED: &str = "LimitExceeded";
 pub const DELETION_PAUSED: &str = "DeletionPaused";
 
 /// Reason if the Cluster does not admit the namespace of a resource.
-const NAMESPACE_NOT_ALLOWED: &str = "NamespaceNotAllowed";
+pub(crate) const NAMESPACE_NOT_ALLOWED: &str = "NamespaceNotAllowed";
 /// Reason if the Cluster admits the namespace, but not the names in the resource.
 pub(crate) const NAME_NOT_ALLOWED: &str = "NameNotAllowed";
 

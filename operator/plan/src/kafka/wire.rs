@@ -12,6 +12,7 @@ mod connect;
 mod first_answer;
 mod groups;
 mod loads;
+mod mirrors;
 mod users;
 
 use std::collections::{BTreeMap, HashMap};
@@ -19,7 +20,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use futures::future::BoxFuture;
-use odradek_model::{OPERATOR_RESOURCE, TopicId};
+use odradek_model::{MIRROR_SOURCE_SETTING, OPERATOR_RESOURCE, TopicId};
 pub use odradek_wire::client::ClientStream;
 use odradek_wire::client::Connection;
 pub use odradek_wire::client::TlsFiles;
@@ -221,25 +222,26 @@ impl WireKafka {
         check_error(response.error_code, None)
     }
 
-    /// The settings of a topic or group that have this source.
+    /// The settings of a topic or group that have this source, and whether it is a mirrored topic.
     async fn own_settings(
         &self,
         cluster: &ClusterKey,
         request: DescribeConfigsRequest,
         source: ConfigSource,
-    ) -> Result<BTreeMap<String, String>, KafkaError> {
-        let mut settings = BTreeMap::new();
+    ) -> Result<(BTreeMap<String, String>, bool), KafkaError> {
+        let (mut settings, mut is_mirrored) = (BTreeMap::new(), false);
         for result in self.call(cluster, request).await?.results {
             check_error(result.error_code, result.error_message.as_deref())?;
             for setting in result.configs {
-                if setting.config_source == i8::from(source)
-                    && let Some(value) = setting.value
-                {
+                let Some(value) = setting.value else { continue };
+                if setting.name.as_str() == MIRROR_SOURCE_SETTING {
+                    is_mirrored = !value.is_empty();
+                } else if setting.config_source == i8::from(source) {
                     settings.insert(setting.name.as_str().to_owned(), value.as_str().to_owned());
                 }
             }
         }
-        Ok(settings)
+        Ok((settings, is_mirrored))
     }
 }
 
@@ -334,7 +336,7 @@ impl Kafka for WireKafka {
                 return Ok(None);
             }
             check_error(topic.error_code, None)?;
-            let config =
+            let (config, is_mirrored) =
                 self.own_settings(cluster, requests::describe_topic_settings(name), ConfigSource::Topic).await?;
             let mut counts = topic.partitions.iter().map(|partition| partition.replica_nodes.len());
             let first = counts.next().unwrap_or(0);
@@ -345,6 +347,7 @@ impl Kafka for WireKafka {
                 replicas: i32::try_from(first).unwrap_or(i32::MAX),
                 uneven_partitions: i32::try_from(uneven).unwrap_or(i32::MAX),
                 config,
+                is_mirrored,
             }))
         })
     }
@@ -376,6 +379,7 @@ impl Kafka for WireKafka {
                 replicas: i32::from(created.replication_factor),
                 uneven_partitions: 0,
                 config: topic.config.clone(),
+                is_mirrored: false,
             })
         })
     }

@@ -15,7 +15,7 @@ use crate::managed::resource::ManagedResource;
 
 /// Whether the spec asks for a new topic or for more partitions. `present` is the topic as the brokers describe it.
 pub fn grows(topic: &Topic, present: Option<&TopicView>) -> bool {
-    present.is_none_or(|present| topic.spec.partitions > Some(present.partitions))
+    present.is_none_or(|present| !present.is_mirrored && topic.spec.partitions > Some(present.partitions))
 }
 
 /// Checks all limits. `counted` are the other topics of [`limits::counted`], which are needed only if the topic [`grows`].

@@ -81,8 +81,9 @@ pub fn update(wanted: &NewTopic, view: &TopicView) -> TopicUpdate {
     let mut settings = settings::difference(&wanted.config, &view.config);
     settings.retain(|name, value| value.is_some() || !THROTTLES.contains(&name.as_str()));
     TopicUpdate {
-        // Partitions cannot be removed, so the topic keeps those that the spec does not have.
-        partitions: wanted.partitions.filter(|partitions| *partitions > view.partitions),
+        // Partitions cannot be removed, so the topic keeps those that the spec does not have. A mirrored topic has as many
+        // as its source.
+        partitions: wanted.partitions.filter(|partitions| *partitions > view.partitions && !view.is_mirrored),
         replicas: wanted.replicas.filter(|count| *count != view.replicas || view.uneven_partitions > 0),
         settings,
     }
@@ -145,7 +146,7 @@ mod tests {
     }
 
     fn same() -> TopicView {
-        TopicView { id: "id".into(), partitions: 6, replicas: 1, uneven_partitions: 0, config: wanted().config }
+        TopicView { id: "id".into(), partitions: 6, replicas: 1, config: wanted().config, ..TopicView::default() }
     }
 
     fn valid(replicas: Option<i32>) -> ValidatedTopic {
@@ -177,6 +178,13 @@ mod tests {
         let expected = [("retention.ms".to_owned(), Some("1000".to_owned())), ("segment.ms".to_owned(), None)];
         assert_eq!(update.settings, expected.into());
         assert_eq!(unlisted_settings(&wanted(), &other), ["segment.ms=5"]);
+    }
+
+    #[test]
+    fn a_mirrored_topic_gets_settings_but_no_partitions() {
+        let mirrored = TopicView { partitions: 3, config: BTreeMap::new(), is_mirrored: true, ..same() };
+        let update = update(&wanted(), &mirrored);
+        assert_eq!((update.partitions, update.settings.len()), (None, 1));
     }
 
     #[test]

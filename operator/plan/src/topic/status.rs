@@ -95,17 +95,25 @@ pub fn status(topic: &Topic, outcome: &TopicOutcome, now: &Time) -> TopicStatus 
             ),
         ),
     });
-    new_conditions.extend(surplus(topic, outcome));
+    new_conditions.extend(other_partitions(topic, outcome));
     status.conditions = conditions::merge(&previous.conditions, new_conditions, generation, now);
     status
 }
 
-/// The condition that the topic has more partitions than the spec. It does not affect `Ready`: nothing can remove them,
-/// so that a spec could never return to its earlier version.
-fn surplus(topic: &Topic, outcome: &TopicOutcome) -> Option<NewCondition> {
+/// The condition that the topic has more partitions than the spec, or fewer because it is mirrored. It does not affect `Ready`:
+/// nothing can remove partitions, so that a spec could never return to its earlier version, and only the source can add them.
+fn other_partitions(topic: &Topic, outcome: &TopicOutcome) -> Option<NewCondition> {
     let TopicOutcome::Applied(TopicState::Managed { view, .. } | TopicState::Reassigning { view, .. }) = outcome else {
         return None;
     };
+    if let Some(wanted) = topic.spec.partitions.filter(|wanted| view.is_mirrored && *wanted > view.partitions) {
+        let message = format!(
+            "spec.partitions: the topic is mirrored, so it has {} partitions like its source, not {wanted}; add partitions at \
+             the source, or promote the topic, after which the operator adds them",
+            view.partitions
+        );
+        return Some(new_condition("FewerPartitions", true, "DecidedBySource", message));
+    }
     let wanted = topic.spec.partitions.filter(|wanted| *wanted < view.partitions)?;
     let message = format!(
         "spec.partitions: the topic has {}, not {wanted}, and keeps them, since partitions cannot be removed",
@@ -143,6 +151,18 @@ mod tests {
         assert_eq!(conditions::find(&more.conditions, "Ready").unwrap().status, "True");
         let message = &conditions::find(&more.conditions, "MorePartitions").unwrap().message;
         assert!(message.contains("the topic has 6, not 3, and keeps them"), "{message}");
+    }
+
+    #[test]
+    fn a_mirrored_topic_with_fewer_partitions_than_its_spec_is_ready() {
+        let mut topic = topic(None);
+        topic.spec.partitions = Some(6);
+        let view = TopicView { partitions: 3, is_mirrored: true, ..TopicView::default() };
+        let outcome = TopicOutcome::Applied(TopicState::Managed { view, remaining: Vec::new() });
+        let all = status(&topic, &outcome, &Time(Timestamp::UNIX_EPOCH)).conditions;
+        assert_eq!(conditions::find(&all, "Ready").unwrap().status, "True");
+        let message = &conditions::find(&all, "FewerPartitions").unwrap().message;
+        assert!(message.contains("3 partitions like its source, not 6"), "{message}");
     }
 
     #[test]

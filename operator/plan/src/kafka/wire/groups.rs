@@ -31,7 +31,7 @@ impl KafkaGroups for WireKafka {
             configuration_keys: None,
         };
         let request = DescribeConfigsRequest { resources: vec![resource], ..DescribeConfigsRequest::default() };
-        Box::pin(self.own_settings(cluster, request, ConfigSource::Group))
+        Box::pin(async move { Ok(self.own_settings(cluster, request, ConfigSource::Group).await?.0) })
     }
 
     fn groups_with_settings<'a>(&'a self, cluster: &'a ClusterKey) -> KafkaFuture<'a, Vec<String>> {
