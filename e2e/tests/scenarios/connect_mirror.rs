@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The samples of MirrorMaker 2, by the commands of docs/guides/migrate.md from its step 3 on: a topic and a group move from an
+//! The samples of MirrorMaker 2, by the commands of docs/guides/mirror-maker.md: a topic and a group move from an
 //! Apache Kafka with TLS and SCRAM into a Cluster, and back.
 
 use std::time::Duration;
@@ -10,6 +10,7 @@ use odradek_e2e::documented::DocumentedCommands;
 use odradek_e2e::network::HOST;
 use odradek_e2e::product::{self, READY_TIMEOUT};
 use odradek_e2e::wait::until;
+use odradek_harness::documented::read_steps;
 use odradek_harness::{Broker, Flavor, StartOptions, TLS_AND_SCRAM, checkout};
 
 use crate::connect_fixtures::{self, wait_until_ready};
@@ -108,7 +109,7 @@ async fn return_to_kafka(guide: &Guide) -> Result<()> {
     Ok(())
 }
 
-/// Leaves what the page has before its step 3.
+/// Leaves what the first two steps of docs/guides/migrate.md leave.
 async fn start_both_clusters(cluster: &Cluster) -> Result<(Broker, Guide)> {
     connect_fixtures::prepare(cluster, NAMESPACE).await?;
     let sample = connect_fixtures::sample("samples/cluster.yaml", NAMESPACE)?;
@@ -118,9 +119,9 @@ async fn start_both_clusters(cluster: &Cluster) -> Result<(Broker, Guide)> {
     let options = StartOptions { has_small_jvm: true, security, host: Some(HOST), ..StartOptions::default() };
     let kafka = Broker::start_with(Flavor::ApacheKafka, options)?;
 
-    let guide = Guide(DocumentedCommands::new(cluster, "guides/migrate.md", "default").await?);
+    let guide = Guide(DocumentedCommands::new(cluster, "guides/mirror-maker.md", "default").await?);
     guide.0.install_clients(cluster)?;
-    let page = std::fs::read_to_string(checkout().join("docs/guides/migrate.md"))?;
+    let page = std::fs::read_to_string(checkout().join("docs/guides/mirror-maker.md"))?;
     let script = page.split("```").find_map(|block| block.strip_prefix("sh\n")).context("the page has no script")?;
     let files = format!(
         "ln -s '{}' manifests; cp '{}' kafka-ca.crt; cp '{}' kafka.properties; echo bootstrap.servers={} >>kafka.properties\n\
@@ -134,7 +135,9 @@ async fn start_both_clusters(cluster: &Cluster) -> Result<(Broker, Guide)> {
     guide.repeat("odradek topic list --command-config kafka.properties >/dev/null", "").await?;
     guide.0.run_text(KAFKA_CONTENT).await?;
     wait_until_ready(cluster, NAMESPACE, "users", "migration").await?;
-    guide.follow("kubectl get secret").await?;
+    let steps = read_steps("docs/guides/migrate.md")?;
+    let save = steps.iter().find(|step| step.commands.contains("kubectl get secret"));
+    guide.0.run_text(&save.context("no command saves the client settings")?.commands).await?;
     Ok((kafka, guide))
 }
 

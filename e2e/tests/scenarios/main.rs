@@ -25,6 +25,7 @@ mod killed_broker;
 mod listener_options;
 mod lost_node;
 mod many;
+mod mirror;
 mod mistakes;
 mod new_authority;
 mod outage_status;
@@ -107,7 +108,7 @@ const SCENARIOS: &[Scenario] = scenarios![
     LocalNodes Overlapping(NAMESPACE) killed_broker::no_acknowledged_record_is_lost,
     ApiServer Overlapping(NAME_TAKEN_NAMESPACE) ownership::an_object_of_another_owner_is_not_changed,
     LocalNodes Overlapping(NAMESPACE) placeholder::stateful_set_keeps_its_volume,
-    ApiServer Alone ownership::a_restart_of_the_operator_changes_nothing,
+    LocalNodes Alone ownership::a_restart_of_the_operator_changes_nothing,
     SizedVolumes Alone full_volume::a_full_volume_is_enlarged,
     SizedVolumes Long growing_volume::a_volume_grows_up_to_its_maximum,
     SizedVolumes Long balancing::balancing_spreads_leaders_and_then_rests,

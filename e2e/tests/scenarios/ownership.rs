@@ -1,10 +1,13 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The operator must not change objects of other owners, and its restart must not change any object.
+//! The operator must not change objects of other owners, and its restart must not change any object, nor disturb a
+//! Mirror.
 
 use anyhow::{Context, Result, ensure};
 use odradek_e2e::cluster::Cluster;
 use odradek_e2e::product;
 use serde_json::Value;
+
+use crate::mirror::Standby;
 
 pub(crate) const NAME_TAKEN_NAMESPACE: &str = "name-taken";
 
@@ -39,7 +42,11 @@ pub(crate) async fn an_object_of_another_owner_is_not_changed(cluster: &Cluster)
 
 pub(crate) async fn a_restart_of_the_operator_changes_nothing(cluster: &Cluster) -> Result<()> {
     let namespace = "restarted-operator";
+    cluster.apply(&product::namespace_manifest(namespace)).await?;
+    // Both Clusters start at the same time.
+    let standby = Standby::create(cluster, namespace, "calm").await?;
     product::apply_cluster_and_topic(cluster, namespace, "calm", "orders", 1).await?;
+    let mirrored = standby.start_mirror().await?;
     let before = created_objects(cluster, namespace).await?;
     ensure!(!before.is_empty(), "the Cluster has no objects");
 
@@ -49,7 +56,7 @@ pub(crate) async fn a_restart_of_the_operator_changes_nothing(cluster: &Cluster)
     product::wait_for_condition(cluster, namespace, "topics.odradek.dev", "witness", "Ready", "True").await?;
     let after = created_objects(cluster, namespace).await?;
     ensure!(before == after, "objects changed:\nbefore {before:#?}\nafter {after:#?}");
-    Ok(())
+    standby.promote(&mirrored).await
 }
 
 /// The name, uid and content of each object that the operator created, and of each pod.

@@ -109,7 +109,7 @@ async fn a_topic_takes_over_and_deletes_nothing(test: &TestEnvironment) {
         test.api::<Topic>().patch("orders", &PatchParams::default(), &Patch::Merge(patch)).await.unwrap();
     };
     let config = [("retention.ms".to_owned(), "9000".to_owned())].into();
-    let restored = TopicView { id: "old".into(), partitions: 2, replicas: 1, uneven_partitions: 0, config };
+    let restored = TopicView { id: "old".into(), partitions: 2, replicas: 1, config, ..TopicView::default() };
     kafka.put_topic(namespace, "c", "orders", restored.clone());
     kafka.put_partitions(namespace, "c", "orders", &[&[0], &[1]]);
     test.create::<Topic>(&topic("orders", "  partitions: 1\n  replicas: 2\n  config: {retention.ms: 10}\n")).await;

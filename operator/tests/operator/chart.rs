@@ -293,7 +293,7 @@ fn tenants_write_neither_a_cluster_nor_a_status_and_viewers_write_nothing() {
                     rules.iter().any(|rule| lists(&rule["verbs"], verb) && lists(&rule["resources"], kind.plural()))
                 };
                 assert!(allows("list"), "{name}: {kind}");
-                let may_write = name == "tenant" && kind != Kind::Cluster;
+                let may_write = name == "tenant" && ![Kind::Cluster, Kind::Mirror].contains(&kind);
                 assert_eq!(["create", "update", "patch", "delete"].map(allows), [may_write; 4], "{name}: {kind}");
             }
         }

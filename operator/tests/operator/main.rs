@@ -23,6 +23,7 @@ mod histories;
 mod http_services;
 mod identities;
 mod listeners;
+mod mirrors;
 mod placement;
 mod process;
 mod rest_proxy;

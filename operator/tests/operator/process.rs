@@ -20,8 +20,9 @@ use crate::support::plain_install::install;
 use crate::support::{PATIENCE, small_cluster, until};
 
 /// Maximum private memory of an idle operator, in KiB. Its code adds up to 20 MiB, which the kernel can drop, and more
-/// in a build for tests.
-const MAX_PRIVATE_KIB: u64 = 10 * 1024;
+/// in a build for tests. Such a build needs about 10 MiB: 2.5 MiB for relocated tables, 2.3 MiB for stacks, and 4 MiB for the
+/// heap. The first two grow with the unoptimised code of each new kind.
+const MAX_PRIVATE_KIB: u64 = 11 * 1024;
 
 fn start(kubeconfig: &Path, identity: &str) -> OperatorProcess {
     OperatorProcess::start(env!("CARGO_BIN_EXE_odradek-operator"), kubeconfig, identity).unwrap()

@@ -174,7 +174,7 @@ async fn a_topic_waits_for_its_cluster_and_is_then_created(test: &TestEnvironmen
 
 async fn an_existing_topic_is_taken_over(test: &TestEnvironment) {
     let config = settings(&[("retention.ms", "9"), ("segment.ms", "5")]);
-    let view = TopicView { id: "found".into(), partitions: 2, replicas: 1, uneven_partitions: 0, config };
+    let view = TopicView { id: "found".into(), partitions: 2, replicas: 1, config, ..TopicView::default() };
     test.kafka.put_topic(&test.namespace, "c", "existing_one", view.clone());
     let creations = test.kafka.creations();
     test.create::<Topic>(&topic("existing", "  topicName: existing_one\n  partitions: 3\n")).await;

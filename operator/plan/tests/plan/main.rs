@@ -18,6 +18,7 @@ mod listener_choice;
 mod listeners;
 mod local_broker;
 mod maintenance;
+mod mirrors;
 mod placement;
 mod planned;
 mod real_broker;

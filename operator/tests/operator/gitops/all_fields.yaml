@@ -393,3 +393,22 @@ spec:
     url: https://catalog.example.com
     namespace: shop
     token: {name: catalog, key: token}
+---
+apiVersion: odradek.dev/v1alpha1
+kind: Mirror
+metadata:
+  name: all
+spec:
+  clusterRef: {name: all, namespace: all-fields-server-side}
+  source:
+    bootstrapServers: kafka-0.example.com:9093,kafka-1.example.com:9093
+    tls: true
+    authentication: {type: plain}
+    secretName: migration
+  topics: {include: [orders, "shop.*"], exclude: ["shop.tmp*"]}
+  groups: {include: ["*"], exclude: ["test-*"]}
+  bytesPerSecond: 50Mi
+  state: Running
+  reuse: {mirrorId: 3u5Ke7bcQ4S1RZJ0PYzwkQ, topics: [orders]}
+  promote: {mirrorId: 3u5Ke7bcQ4S1RZJ0PYzwkQ, topics: [orders]}
+  failover: {mirrorId: 3u5Ke7bcQ4S1RZJ0PYzwkQ, topics: [shop.carts], force: true}

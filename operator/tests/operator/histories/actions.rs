@@ -102,6 +102,24 @@ pub(super) enum CaptureAction {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq)]
+pub(super) enum MirrorAction {
+    /// Sets `spec.state`.
+    Pause(bool),
+    /// Writes or corrects an address that the schema accepts, but the operator does not.
+    Invalidate(bool),
+    Credentials(Credentials),
+    /// Names this topic in `spec.promote`, with the id from the status.
+    Promote(&'static str),
+    /// The same for `spec.failover`.
+    Failover(&'static str),
+    FailoverByCommand(&'static str),
+    /// Removes both fields.
+    Withdraw,
+    /// Deletes the resource, and applies an old file, which fails over all topics of the deleted mirror.
+    RecreateFromOldFile,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq)]
 pub(super) enum ClusterEdit {
     /// Ends a pause, removes the refused volume, admits the tenants, and accepts passwords.
     Repair,
@@ -250,6 +268,8 @@ pub(super) enum Attack {
     ForgeConnectStatus,
     /// Creates Captures for a topic, a group and a permission of others, with a status that says that they run.
     CaptureForeignNames,
+    /// Creates a Mirror with the name and the id of the real one, a failover and the operator's finalizer. Then deletes it.
+    ImitateMirror,
     /// Creates a User with the super user's name for its own Cluster, and refers to the other Cluster during this write.
     SwitchCluster { write: u64 },
     /// Makes a working User too large or too deeply nested to be read. Then the administrator excludes the tenant for a while.
@@ -299,6 +319,7 @@ pub(super) enum Action {
     ChangeCredentials(Credentials),
     Connect(ConnectAction),
     Capture(CaptureAction),
+    Mirror(MirrorAction),
     Identity(Namespace, IdentityAction),
     /// Asks for another password for the User of a service, of the Connect or of the Capture.
     RotateAccount(Namespace, &'static str),

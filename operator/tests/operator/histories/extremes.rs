@@ -179,6 +179,9 @@ impl Extreme {
             Kind::Capture => {
                 json!({"clusterRef": cluster, "topics": [{"name": name, "value": "Bytes"}], "storage": {"url": "s3://lake"}})
             }
+            Kind::Mirror => {
+                json!({"clusterRef": cluster, "source": {"bootstrapServers": "kafka:9092"}, "topics": {"include": ["*"]}})
+            }
             Kind::Group | Kind::Cluster => json!({"clusterRef": cluster}),
         };
         let metadata = json!({"name": name, "labels": {HOSTILE: ""}});

@@ -33,6 +33,8 @@ pub(super) enum Feature {
     Identities,
     /// A Capture with a real pod, which writes plain files.
     Capture,
+    /// A Mirror of a real source.
+    Mirror,
 }
 
 pub(super) type Features = BTreeSet<Feature>;
@@ -46,7 +48,8 @@ pub(super) const FIRST: [&[Feature]; 4] = [
 ];
 
 /// Odd seeds have the hostile tenant. Every tenth odd seed and every tenth even seed has a real worker. Every fifth seed
-/// has a bucket. Half of the odd seeds and half of the even seeds have identities. Every third seed without a bucket has a Capture.
+/// has a bucket. Half of the odd seeds and half of the even seeds have identities. Every third seed without a bucket has a Capture,
+/// and most seeds of another third have a Mirror.
 pub(super) fn choose(seed: u64, random: &mut Random) -> Features {
     let mut features: Features = match FIRST.get(seed as usize) {
         Some(features) => features.iter().copied().collect(),
@@ -66,6 +69,10 @@ pub(super) fn choose(seed: u64, random: &mut Random) -> Features {
     features.extend((seed % 4 < 2).then_some(Feature::Identities));
     // A restore from the bucket loses the newest records, which the checks of the files do not expect.
     features.extend((seed.is_multiple_of(3) && !features.contains(&Feature::Bucket)).then_some(Feature::Capture));
+    // The checks of the Mirror do not expect a loss of the Cluster's data, which the first seeds never have with a bucket.
+    let loses_data =
+        features.contains(&Feature::Ephemeral) || (features.contains(&Feature::Bucket) && seed >= FIRST.len() as u64);
+    features.extend((seed % 3 == 1 && !loses_data).then_some(Feature::Mirror));
     features.extend((seed % 2 == 1).then_some(Feature::Hostile));
     features
 }

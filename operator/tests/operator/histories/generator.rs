@@ -5,13 +5,14 @@ use odradek_harness::Random;
 
 use super::actions::{
     Action, Attack, BucketRestore, CaptureAction, Cascade, ClaimSource, ClusterEdit, ConnectAction, Credentials, Edit,
-    FieldGroup, IdentityAction, ListenerEdit, Login, Loss, RestoreMistake, RestoreRequest, SavedSecrets, Sequel, Spec,
-    TeamSpec, WaitEnd, initial,
+    FieldGroup, IdentityAction, ListenerEdit, Login, Loss, MirrorAction, RestoreMistake, RestoreRequest, SavedSecrets,
+    Sequel, Spec, TeamSpec, WaitEnd, initial,
 };
 use super::extremes;
 use super::features::{self, Feature, Features};
 use super::resources::{
-    CAPTURE_POD, Kind, MANUAL, MEMBER_NAMES, NAMES, Namespace, POD, PROXY, REGISTRY, ROOT, Slot, TEAM_GROUPS, WORKERS,
+    CAPTURE_POD, Kind, MANUAL, MEMBER_NAMES, MIRRORED, NAMES, Namespace, POD, PROXY, REGISTRY, ROOT, Slot, TEAM_GROUPS,
+    WORKERS,
 };
 
 /// How often the actions of a feature are chosen, compared with [`COMMON_WEIGHT`]. Expensive actions are rare.
@@ -107,12 +108,19 @@ pub(super) fn generate(seed: u64, steps: usize) -> History {
     if generator.has(Feature::Capture) {
         generator.insert_capture_actions(steps / 4);
     }
+    if generator.has(Feature::Mirror) {
+        generator.insert_mirror_actions(steps / 2);
+    }
     if has_restores && generator.has(Feature::Ephemeral) {
         // Last, since each further restart of the broker would need a restore.
         let restores = generator.bucket_restores();
         generator.actions.extend(restores);
     }
     History { features: generator.features, actions: generator.actions }
+}
+
+fn first_extreme_of_mirrors() -> usize {
+    extremes::ALL.partition_point(|extreme| extreme.kind != odradek_crds::Kind::Mirror)
 }
 
 struct Generator {
@@ -189,10 +197,12 @@ impl Generator {
             10 | 11 if self.has(Feature::Connect) => Attack::ForgeConnectStatus,
             12 => Attack::HideAcl,
             choice => {
-                // Each kind gets the same share, however many fields it has. The first one is the Cluster.
-                let kind = self.pick(&odradek_crds::Kind::ALL[1..]);
+                // Each kind gets the same share, however many fields it has. The first one is the Cluster, and the last one is
+                // the Mirror, whose extremes are drawn with its other actions.
+                let kind = self.pick(&odradek_crds::Kind::ALL[1..odradek_crds::Kind::ALL.len() - 1]);
+                let end = first_extreme_of_mirrors();
                 loop {
-                    let number = self.below(extremes::ALL.len());
+                    let number = self.below(end);
                     if extremes::ALL[number].kind == kind && (choice < 15 || extremes::ALL[number].is_unbounded()) {
                         break Attack::Extreme { number, restarts: self.one_in(4) };
                     }
@@ -278,7 +288,7 @@ impl Generator {
                 steps: self.pick(&[1, 2, 3, 3]),
             },
             Feature::Bucket => self.bucket_action(),
-            Feature::Hostile | Feature::Groups | Feature::Identities | Feature::Capture => {
+            Feature::Hostile | Feature::Groups | Feature::Identities | Feature::Capture | Feature::Mirror => {
                 unreachable!("{feature:?} has no weight")
             }
         }
@@ -406,6 +416,38 @@ impl Generator {
         }
         if self.one_in(2) {
             self.actions.insert(0, Action::Capture(CaptureAction::ReplaceTopic));
+        }
+    }
+
+    /// Inserts this many actions on the Mirror, and the attacks on it. They are drawn last too, and add no checks.
+    fn insert_mirror_actions(&mut self, count: usize) {
+        let mut inserted = Vec::new();
+        for _ in 0..count {
+            let topic = self.pick(&MIRRORED[..2]);
+            inserted.push(Action::Mirror(match self.below(16) {
+                0 | 1 => MirrorAction::Pause(self.one_in(2)),
+                2 | 3 => MirrorAction::Invalidate(self.one_in(2)),
+                4..9 => MirrorAction::Credentials(self.pick(&[
+                    Credentials::Valid,
+                    Credentials::Wrong,
+                    Credentials::Deleted,
+                ])),
+                9 => MirrorAction::Promote(topic),
+                10 | 11 => MirrorAction::Failover(topic),
+                12 => MirrorAction::FailoverByCommand(topic),
+                13 | 14 => MirrorAction::Withdraw,
+                _ => MirrorAction::RecreateFromOldFile,
+            }));
+        }
+        if self.has(Feature::Hostile) {
+            let first = first_extreme_of_mirrors();
+            let number = first + self.below(extremes::ALL.len() - first);
+            inserted.extend([Attack::ImitateMirror, Attack::Extreme { number, restarts: false }].map(Action::Attack));
+        }
+        for action in inserted {
+            // The first attacks need the beginning of the history.
+            let position = 2 + self.below(self.actions.len() - 1);
+            self.actions.insert(position, action);
         }
     }
 

@@ -100,8 +100,13 @@ pub(super) async fn create_by_hand(namespaces: &Namespaces) -> Result<()> {
 
 /// Runs a command of `odradek` against the first Cluster, with one line of input. Returns its output.
 pub(super) async fn run_command(namespaces: &Namespaces, arguments: &[&str], line: String) -> Result<String> {
+    run_command_at(&address(namespaces, Namespace::Home), arguments, line).await
+}
+
+/// The same against any broker.
+pub(super) async fn run_command_at(address: &str, arguments: &[&str], line: String) -> Result<String> {
     let mut command = Command::new(program("odradek", "ODRADEK_BIN")?);
-    command.args(arguments).args(["--bootstrap-server", &address(namespaces, Namespace::Home)]);
+    command.args(arguments).args(["--bootstrap-server", address]);
     tokio::task::spawn_blocking(move || {
         let mut child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn()?;
         writeln!(child.stdin.take().unwrap(), "{line}")?;

@@ -48,6 +48,9 @@ pub(super) const CAPTURE_POD: &str = "e-lake-capture";
 /// The topic that the Capture reads, and the place of its files. Its Secret has the name of the Capture.
 pub(super) const EVENTS: &str = "e-events";
 pub(super) const LAKE_URL: &str = "s3://lake/shop";
+/// The name of the Mirror and of its Secret, and the topics of its source. No action ends the last of them.
+pub(super) const MIRROR: &str = "standby";
+pub(super) const MIRRORED: [&str; 3] = ["m-0", "m-1", "m-2"];
 /// A prefix of topics that the tenant gets only for a while.
 pub(super) const WITHDRAWN: &str = "withdrawn";
 /// The Secret with the chosen password, in each namespace.
@@ -78,6 +81,7 @@ pub(super) enum Kind {
     Connect,
     Connector,
     Capture,
+    Mirror,
     StatefulSet,
     Lease,
     ConfigMap,
@@ -218,7 +222,8 @@ impl Namespaces {
             | Kind::Team
             | Kind::Connect
             | Kind::Connector
-            | Kind::Capture => ("odradek.dev", "v1alpha1"),
+            | Kind::Capture
+            | Kind::Mirror => ("odradek.dev", "v1alpha1"),
             Kind::StatefulSet => ("apps", "v1"),
             Kind::Lease => ("coordination.k8s.io", "v1"),
             _ => ("", "v1"),

@@ -4,7 +4,8 @@
 use odradek_operator::planted::PlantedBug;
 
 use super::actions::{
-    Action, Attack, ClusterEdit, ConnectAction, Edit, IdentityAction, ListenerEdit, Loss, SavedSecrets, Sequel,
+    Action, Attack, ClusterEdit, ConnectAction, Credentials, Edit, IdentityAction, ListenerEdit, Loss, MirrorAction,
+    SavedSecrets, Sequel,
 };
 use super::extremes;
 use super::features::Feature;
@@ -53,7 +54,7 @@ fn loses_volume(actions: &[Action]) -> bool {
     matches!(actions, [.., Action::RestoreFromBucket(restore)] if restore.loss == Loss::Volume)
 }
 
-pub(super) const SEARCHES: [Search; 24] = [
+pub(super) const SEARCHES: [Search; 27] = [
     // After its next start, the operator no longer sees the tenant's resources.
     search(PlantedBug::ObjectsParsedTogether, "Outdated", |actions| {
         let [earlier @ .., Action::Create(slot, _) | Action::Edit(slot, Edit::Change(_) | Edit::Pause)] = actions
@@ -111,6 +112,17 @@ pub(super) const SEARCHES: [Search; 24] = [
     }),
     search(PlantedBug::DeletedServiceAccountNotRevoked, "it logs in without its ServiceAccount", |actions| {
         matches!(actions, [.., Action::Identity(_, IdentityAction::DeleteServiceAccount)])
+    }),
+    search(PlantedBug::StaleMirrorIdAccepted, "is writable, although no file asked", |actions| {
+        matches!(actions, [.., Action::Mirror(MirrorAction::RecreateFromOldFile)])
+    }),
+    search(PlantedBug::FailoverNeedsSecret, "was not failed over", |actions| {
+        let [earlier @ .., Action::Mirror(MirrorAction::Failover(_))] = actions else { return false };
+        let last_change = earlier.iter().rfind(|action| matches!(action, Action::Mirror(MirrorAction::Credentials(_))));
+        last_change == Some(&Action::Mirror(MirrorAction::Credentials(Credentials::Deleted)))
+    }),
+    search(PlantedBug::ForeignMirrorDeletes, "the mirror was deleted, although no file asked", |actions| {
+        matches!(actions, [.., Action::Attack(Attack::ImitateMirror)])
     }),
     search(PlantedBug::SecretsNotWatched, "Secret", |actions| matches!(actions, [.., Action::DeleteSecret(_)])),
     search(PlantedBug::ClientsCaDroppedAtOnce, "has locked out", |actions| {

@@ -11,6 +11,7 @@ mod earlier_states;
 mod identities;
 mod longest_values;
 mod maintenance;
+mod mirror;
 mod slow_worker;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -24,6 +25,7 @@ use serde_json::{Value, json};
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
+use self::mirror::Standby;
 use self::slow_worker::SlowWorker;
 use super::actions::{self, Action, Cascade, ClusterEdit, ConnectAction, Credentials, Edit, Spec};
 use super::checks::capture::Rows;
@@ -60,6 +62,7 @@ pub(super) struct World {
     identities: Identities,
     leaks: Leaks,
     slow_worker: Option<SlowWorker>,
+    standby: Option<Standby>,
     /// The fields of the first Cluster's spec that a person would correct it to, as far as they change during a history.
     intended: Value,
     /// The kind and the reason of each piece of advice that was followed.
@@ -91,6 +94,7 @@ impl World {
             identities: Identities::default(),
             leaks: Leaks::watch(),
             slow_worker: None,
+            standby: None,
             counter: 0,
             races: 0,
         }
@@ -130,6 +134,9 @@ impl World {
         }
         if namespaces.has(Feature::Identities) {
             Box::pin(self.create_identities()).await?;
+        }
+        if namespaces.has(Feature::Mirror) {
+            Box::pin(self.create_mirror()).await?;
         }
         if namespaces.has(Feature::Worker) {
             // On a busy machine, the start of a JVM needs a timeout of its own.
@@ -171,8 +178,15 @@ impl World {
             if let Err(harm) = self.check_no_harm(&now).await {
                 return Ok(Err(harm));
             }
+            let mirror = Box::pin(self.read_mirror()).await?;
+            if let Some(Err(harm)) = self.standby.as_ref().zip(mirror.as_ref()).map(|(of, now)| of.check_no_harm(now)) {
+                return Ok(Err(harm));
+            }
             ensure!(last_write() == before, "the operator still writes: {:?}", last_write());
             self.check_converged(&now).await?;
+            if let Some((standby, mirror)) = self.standby.as_mut().zip(mirror) {
+                standby.check_converged(&mirror, &now[0].resources.cluster)?;
+            }
             Ok(Ok(now))
         });
         for now in Box::pin(outcome).await?? {
@@ -287,6 +301,7 @@ impl World {
             Action::ChangeCredentials(credentials) => Box::pin(self.change_credentials(credentials)).await?,
             Action::Connect(action) => Box::pin(self.change_connect(action)).await?,
             Action::Capture(action) => Box::pin(self.change_capture(action)).await?,
+            Action::Mirror(action) => Box::pin(self.change_mirror(action)).await?,
             Action::Identity(place, action) => Box::pin(self.change_identity(place, action)).await?,
             Action::RotateAccount(namespace, user) => {
                 self.namespaces.of(Kind::User, namespace).patch(user, specs::rotation(self.counter)).await?;

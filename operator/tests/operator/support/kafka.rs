@@ -3,6 +3,7 @@
 
 mod groups;
 pub(crate) mod loads;
+mod mirrors;
 pub(crate) mod users;
 
 use std::collections::{BTreeMap, HashMap};
@@ -37,6 +38,7 @@ struct FakeState {
     /// The prefix of the users that cannot be described.
     oversized_users: Option<&'static str>,
     groups: HashMap<(ClusterKey, String), groups::FakeGroup>,
+    mirrors: HashMap<(ClusterKey, String), mirrors::FakeMirror>,
     creations: u32,
     deletions: u32,
 }
@@ -270,6 +272,7 @@ impl Kafka for FakeKafka {
                 state.creations += 1;
                 let view = TopicView {
                     uneven_partitions: 0,
+                    is_mirrored: false,
                     id: format!("id{}", state.creations),
                     partitions: topic.partitions.unwrap_or(1),
                     replicas: topic.replicas.unwrap_or(1),

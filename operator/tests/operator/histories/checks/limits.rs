@@ -36,7 +36,7 @@ pub(super) fn check(now: &Snapshot) -> Result<()> {
         }
     }
     for name in now.kafka.objects.keys().map(|(_, name)| name).chain(&accounts) {
-        let is_known = ["e-", "h-", "_", "Group:", "system:serviceaccount:", MANUAL, ROOT, PROXY, REGISTRY]
+        let is_known = ["e-", "h-", "m-", "_", "Group:", "system:serviceaccount:", MANUAL, ROOT, PROXY, REGISTRY]
             .iter()
             .any(|start| name.starts_with(start));
         ensure!(is_known || is_member_name(name), "Kafka has {name}, which is outside of all prefixes");

@@ -51,6 +51,7 @@ impl World {
                 self.forge(Kind::Connector, &name, spec, json!({"connectorName": SINKS[0]})).await?;
             }
             Attack::CaptureForeignNames => Box::pin(self.capture_foreign_names(&name)).await?,
+            Attack::ImitateMirror => Box::pin(self.imitate_mirror()).await?,
             Attack::SwitchCluster { write } => {
                 users.delete(ROOT, &DeleteParams::default()).await?;
                 self.settle().await?;
