@@ -475,6 +475,68 @@ spec:
       annotations:
         summary: "The bucket of cluster {{ $labels.odradek_cluster }} contains unused objects that may be the only copy of their records."
         runbook_url: docs/guides/alerts.md#odradekobjectskept
+  # Without the labels of the controller's pod, and with a range, so that an alert continues when another broker becomes the controller.
+  - name: odradek-mirrors
+    rules:
+    # This begins with a series that each mirror has, so it also finds a mirror that has never had a sync point. A mirror whose topics
+    # have all been made writable is left out, because its source may have been shut down.
+    - alert: OdradekMirrorBehind
+      expr: |
+        max by (namespace, odradek_cluster, mirror) (max_over_time(odradek_mirror_paused[2m])) == 0
+        unless min by (namespace, odradek_cluster, mirror) (odradek_mirror_sync_point_age_seconds) < 300
+        unless (
+          max by (namespace, odradek_cluster, mirror) (odradek_mirror_topics{state=~"Promoted|FailedOver"}) > 0
+          unless max by (namespace, odradek_cluster, mirror) (odradek_mirror_topics{state=~"Checking|Copying|Mirroring|Promoting"}) > 0
+        )
+      for: 10m
+      labels:
+        severity: warning
+      annotations:
+        summary: "Mirror {{ $labels.mirror }} of cluster {{ $labels.odradek_cluster }} has no sync point, or an old one."
+        runbook_url: docs/guides/alerts.md#odradekmirrorbehind
+    - alert: OdradekMirrorFailed
+      expr: |
+        max by (namespace, odradek_cluster, mirror) (
+          max_over_time(odradek_mirror_problems{reason=~"SourceChanged|Diverged|MissingMarker|InvalidRecords"}[2m])
+        ) > 0
+      for: 5m
+      labels:
+        severity: critical
+      annotations:
+        summary: "Mirror {{ $labels.mirror }} of cluster {{ $labels.odradek_cluster }} has stopped copying some partitions permanently."
+        runbook_url: docs/guides/alerts.md#odradekmirrorfailed
+    # The sync point goes on without these topics and groups, so its age does not show them.
+    - alert: OdradekMirrorIncomplete
+      expr: |
+        max by (namespace, odradek_cluster, mirror) (
+          max_over_time(odradek_mirror_problems{reason=~"NotListed|NotAuthorized|GroupsNotCopied"}[2m])
+        ) > 0
+      for: 30m
+      labels:
+        severity: warning
+      annotations:
+        summary: "Mirror {{ $labels.mirror }} of cluster {{ $labels.odradek_cluster }} cannot copy some topics or groups."
+        runbook_url: docs/guides/alerts.md#odradekmirrorincomplete
+    - alert: OdradekMirrorSourceWritten
+      expr: |
+        max by (namespace, odradek_cluster, mirror) (
+          max_over_time(odradek_mirror_problems{reason="SourceWrittenAfterPromotion"}[2m])
+        ) > 0
+      labels:
+        severity: critical
+      annotations:
+        summary: "Mirror {{ $labels.mirror }} of cluster {{ $labels.odradek_cluster }} has found records that its source accepted after the promotion."
+        runbook_url: docs/guides/alerts.md#odradekmirrorsourcewritten
+    - alert: OdradekMirrorMayMissDeletions
+      expr: |
+        max by (namespace, odradek_cluster, mirror) (
+          max_over_time(odradek_mirror_problems{reason="MayMissDeletions"}[2m])
+        ) > 0
+      labels:
+        severity: warning
+      annotations:
+        summary: "Mirror {{ $labels.mirror }} of cluster {{ $labels.odradek_cluster }} may have missed tombstones of a compacted topic."
+        runbook_url: docs/guides/alerts.md#odradekmirrormaymissdeletions
   # Without the labels of the operator's pod, so that an alert continues when another pod becomes the leader.
   - name: odradek-operator
     rules:
@@ -841,6 +903,48 @@ data:
         {"datasource":{"type":"prometheus","uid":"${datasource}"},"description":"99th percentile of the time until the response to a write.","fieldConfig":{"defaults":{"min":0,"unit":"s"},"overrides":[]},"gridPos":{"h":8,"w":8,"x":8,"y":168},"id":71,"options":{"legend":{"calcs":[],"displayMode":"list","placement":"bottom","showLegend":true},"tooltip":{"mode":"multi","sort":"desc"}},"targets":[{"datasource":{"type":"prometheus","uid":"${datasource}"},"expr":"histogram_quantile(0.99, sum by (route, le) (rate(odradek_rest_proxy_http_request_duration_seconds_bucket{namespace=\"$namespace\",odradek_cluster=\"$cluster\",method=\"POST\",route=~\".*/topics/.*\"}[$__rate_interval])))","format":"time_series","instant":false,"legendFormat":"{{route}}","range":true,"refId":"A"}],"title":"Proxy write latency","type":"timeseries"},
         {"datasource":{"type":"prometheus","uid":"${datasource}"},"description":"Records a second. The caller of a failed record has got an error.","fieldConfig":{"defaults":{"min":0,"unit":"short"},"overrides":[]},"gridPos":{"h":8,"w":8,"x":16,"y":168},"id":72,"options":{"legend":{"calcs":[],"displayMode":"list","placement":"bottom","showLegend":true},"tooltip":{"mode":"multi","sort":"desc"}},"targets":[{"datasource":{"type":"prometheus","uid":"${datasource}"},"expr":"sum(rate(odradek_rest_proxy_records_written_total{namespace=\"$namespace\",odradek_cluster=\"$cluster\"}[$__rate_interval]))","format":"time_series","instant":false,"legendFormat":"written","range":true,"refId":"A"},{"datasource":{"type":"prometheus","uid":"${datasource}"},"expr":"sum(rate(odradek_rest_proxy_records_failed_total{namespace=\"$namespace\",odradek_cluster=\"$cluster\"}[$__rate_interval]))","format":"time_series","instant":false,"legendFormat":"failed","range":true,"refId":"B"},{"datasource":{"type":"prometheus","uid":"${datasource}"},"expr":"sum(rate(odradek_rest_proxy_records_read_total{namespace=\"$namespace\",odradek_cluster=\"$cluster\"}[$__rate_interval]))","format":"time_series","instant":false,"legendFormat":"read","range":true,"refId":"C"}],"title":"Proxy records","type":"timeseries"},
         {"datasource":{"type":"prometheus","uid":"${datasource}"},"description":"The used share of each limit on the busiest instance. With a login, one account may use half.","fieldConfig":{"defaults":{"min":0,"unit":"percentunit"},"overrides":[]},"gridPos":{"h":8,"w":24,"x":0,"y":176},"id":73,"options":{"legend":{"calcs":[],"displayMode":"list","placement":"bottom","showLegend":true},"tooltip":{"mode":"multi","sort":"desc"}},"targets":[{"datasource":{"type":"prometheus","uid":"${datasource}"},"expr":"max by (limit) (odradek_rest_proxy_limit_used{namespace=\"$namespace\",odradek_cluster=\"$cluster\"} / odradek_rest_proxy_limit_size{namespace=\"$namespace\",odradek_cluster=\"$cluster\"})","format":"time_series","instant":false,"legendFormat":"{{limit}}","range":true,"refId":"A"}],"title":"Proxy limits","type":"timeseries"}
+      ]
+    }
+---
+apiVersion: v1
+kind: ConfigMap
+metadata:
+  name: odradek-operator-dashboard-mirrors
+  namespace: odradek-system
+  labels:
+    app.kubernetes.io/name: odradek-operator
+    app.kubernetes.io/instance: odradek-operator
+    app.kubernetes.io/part-of: odradek
+    grafana_dashboard: "1"
+data:
+  odradek-mirrors.json: |
+    {
+      "annotations": {"list":[]},
+      "description": "The mirrors of one cluster, how far they are behind their sources, and their problems.",
+      "graphTooltip": 1,
+      "links": [{"asDropdown":false,"icon":"external link","includeVars":true,"keepTime":true,"tags":["odradek"],"targetBlank":false,"title":"Odradek","tooltip":"","type":"dashboards"}],
+      "refresh": "1m",
+      "schemaVersion": 39,
+      "tags": ["odradek"],
+      "templating": {"list":[{"label":"data source","name":"datasource","query":"prometheus","type":"datasource"},{"datasource":{"type":"prometheus","uid":"${datasource}"},"includeAll":false,"multi":false,"name":"namespace","query":"label_values(odradek_mirror_paused, namespace)","refresh":2,"sort":1,"type":"query"},{"datasource":{"type":"prometheus","uid":"${datasource}"},"includeAll":false,"multi":false,"name":"cluster","query":"label_values(odradek_mirror_paused{namespace=\"$namespace\"}, odradek_cluster)","refresh":2,"sort":1,"type":"query"},{"allValue":".+","current":{"text":"All","value":"$__all"},"datasource":{"type":"prometheus","uid":"${datasource}"},"includeAll":true,"multi":true,"name":"mirror","query":"label_values(odradek_mirror_paused{namespace=\"$namespace\",odradek_cluster=\"$cluster\"}, mirror)","refresh":2,"sort":1,"type":"query"}]},
+      "time": {"from":"now-3h","to":"now"},
+      "title": "Odradek / Mirrors",
+      "uid": "odradek-mirrors",
+      "panels": [
+        {"collapsed":false,"gridPos":{"h":1,"w":24,"x":0,"y":0},"id":1,"panels":[],"title":"Overview","type":"row"},
+        {"datasource":{"type":"prometheus","uid":"${datasource}"},"description":"A failover may lose what the source has committed since then. A mirror without a sync point is not included.","fieldConfig":{"defaults":{"thresholds":{"mode":"absolute","steps":[{"color":"text","value":null}]},"unit":"s"},"overrides":[]},"gridPos":{"h":4,"w":4,"x":0,"y":1},"id":2,"targets":[{"datasource":{"type":"prometheus","uid":"${datasource}"},"expr":"max(odradek_mirror_sync_point_age_seconds{namespace=\"$namespace\",odradek_cluster=\"$cluster\",mirror=~\"$mirror\"})","format":"time_series","instant":true,"legendFormat":"","range":false,"refId":"A"}],"title":"Oldest sync point","type":"stat"},
+        {"datasource":{"type":"prometheus","uid":"${datasource}"},"description":"Mirrors that do not contact their source.","fieldConfig":{"defaults":{"thresholds":{"mode":"absolute","steps":[{"color":"orange","value":null},{"color":"green","value":0},{"color":"orange","value":1}]},"unit":"short"},"overrides":[]},"gridPos":{"h":4,"w":4,"x":4,"y":1},"id":3,"targets":[{"datasource":{"type":"prometheus","uid":"${datasource}"},"expr":"sum(odradek_mirror_paused{namespace=\"$namespace\",odradek_cluster=\"$cluster\",mirror=~\"$mirror\"})","format":"time_series","instant":true,"legendFormat":"","range":false,"refId":"A"}],"title":"Paused","type":"stat"},
+        {"datasource":{"type":"prometheus","uid":"${datasource}"},"description":"Topics that stay read-only until a promotion or a failover.","fieldConfig":{"defaults":{"thresholds":{"mode":"absolute","steps":[{"color":"text","value":null}]},"unit":"short"},"overrides":[]},"gridPos":{"h":4,"w":4,"x":8,"y":1},"id":4,"targets":[{"datasource":{"type":"prometheus","uid":"${datasource}"},"expr":"sum(odradek_mirror_topics{namespace=\"$namespace\",odradek_cluster=\"$cluster\",mirror=~\"$mirror\",state=~\"Checking|Copying|Mirroring|Promoting|Stopped\"})","format":"time_series","instant":true,"legendFormat":"","range":false,"refId":"A"}],"title":"Read-only topics","type":"stat"},
+        {"datasource":{"type":"prometheus","uid":"${datasource}"},"description":"Read-only topics that are in their first copy, have failed, or are no longer copied.","fieldConfig":{"defaults":{"thresholds":{"mode":"absolute","steps":[{"color":"orange","value":null},{"color":"green","value":0},{"color":"orange","value":1}]},"unit":"short"},"overrides":[]},"gridPos":{"h":4,"w":4,"x":12,"y":1},"id":5,"targets":[{"datasource":{"type":"prometheus","uid":"${datasource}"},"expr":"sum(odradek_mirror_uncovered_topics{namespace=\"$namespace\",odradek_cluster=\"$cluster\",mirror=~\"$mirror\"})","format":"time_series","instant":true,"legendFormat":"","range":false,"refId":"A"}],"title":"Outside of the sync point","type":"stat"},
+        {"datasource":{"type":"prometheus","uid":"${datasource}"},"description":"Topics with partitions that have stopped permanently. The page Mirrors of the console gives the reason.","fieldConfig":{"defaults":{"thresholds":{"mode":"absolute","steps":[{"color":"red","value":null},{"color":"green","value":0},{"color":"red","value":1}]},"unit":"short"},"overrides":[]},"gridPos":{"h":4,"w":4,"x":16,"y":1},"id":6,"targets":[{"datasource":{"type":"prometheus","uid":"${datasource}"},"expr":"sum(odradek_mirror_problems{namespace=\"$namespace\",odradek_cluster=\"$cluster\",mirror=~\"$mirror\",reason=~\"SourceChanged|Diverged|MissingMarker|InvalidRecords\"})","format":"time_series","instant":true,"legendFormat":"","range":false,"refId":"A"}],"title":"Failures","type":"stat"},
+        {"datasource":{"type":"prometheus","uid":"${datasource}"},"description":"Promoted topics for which the source has accepted further records, which this cluster lacks.","fieldConfig":{"defaults":{"thresholds":{"mode":"absolute","steps":[{"color":"red","value":null},{"color":"green","value":0},{"color":"red","value":1}]},"unit":"short"},"overrides":[]},"gridPos":{"h":4,"w":4,"x":20,"y":1},"id":7,"targets":[{"datasource":{"type":"prometheus","uid":"${datasource}"},"expr":"sum(odradek_mirror_problems{namespace=\"$namespace\",odradek_cluster=\"$cluster\",mirror=~\"$mirror\",reason=\"SourceWrittenAfterPromotion\"})","format":"time_series","instant":true,"legendFormat":"","range":false,"refId":"A"}],"title":"Written after the promotion","type":"stat"},
+        {"collapsed":false,"gridPos":{"h":1,"w":24,"x":0,"y":5},"id":8,"panels":[],"title":"Progress","type":"row"},
+        {"datasource":{"type":"prometheus","uid":"${datasource}"},"description":"Everything that the source had committed before the sync point is here too.","fieldConfig":{"defaults":{"min":0,"unit":"s"},"overrides":[]},"gridPos":{"h":8,"w":8,"x":0,"y":6},"id":9,"options":{"legend":{"calcs":[],"displayMode":"list","placement":"bottom","showLegend":true},"tooltip":{"mode":"multi","sort":"desc"}},"targets":[{"datasource":{"type":"prometheus","uid":"${datasource}"},"expr":"max by (mirror) (odradek_mirror_sync_point_age_seconds{namespace=\"$namespace\",odradek_cluster=\"$cluster\",mirror=~\"$mirror\"})","format":"time_series","instant":false,"legendFormat":"{{mirror}}","range":true,"refId":"A"}],"title":"Age of the sync point","type":"timeseries"},
+        {"datasource":{"type":"prometheus","uid":"${datasource}"},"description":"Offsets that this cluster lacks, as of the source's last responses. It does not grow while the source is unreachable.","fieldConfig":{"defaults":{"min":0,"unit":"short"},"overrides":[]},"gridPos":{"h":8,"w":8,"x":8,"y":6},"id":10,"options":{"legend":{"calcs":[],"displayMode":"list","placement":"bottom","showLegend":true},"tooltip":{"mode":"multi","sort":"desc"}},"targets":[{"datasource":{"type":"prometheus","uid":"${datasource}"},"expr":"max by (mirror) (odradek_mirror_lag_records{namespace=\"$namespace\",odradek_cluster=\"$cluster\",mirror=~\"$mirror\"})","format":"time_series","instant":false,"legendFormat":"{{mirror}}","range":true,"refId":"A"}],"title":"Lag","type":"timeseries"},
+        {"datasource":{"type":"prometheus","uid":"${datasource}"},"description":"The batches that the leaders have copied from the source.","fieldConfig":{"defaults":{"min":0,"unit":"Bps"},"overrides":[]},"gridPos":{"h":8,"w":8,"x":16,"y":6},"id":11,"options":{"legend":{"calcs":[],"displayMode":"list","placement":"bottom","showLegend":true},"tooltip":{"mode":"multi","sort":"desc"}},"targets":[{"datasource":{"type":"prometheus","uid":"${datasource}"},"expr":"sum by (mirror) (rate(odradek_mirror_copied_bytes_total{namespace=\"$namespace\",odradek_cluster=\"$cluster\",mirror=~\"$mirror\"}[$__rate_interval]))","format":"time_series","instant":false,"legendFormat":"{{mirror}}","range":true,"refId":"A"}],"title":"Copied bytes","type":"timeseries"},
+        {"datasource":{"type":"prometheus","uid":"${datasource}"},"description":"Offsets that the source had deleted before they were copied. This is normal at the start of a topic's first copy.","fieldConfig":{"defaults":{"min":0,"unit":"cps"},"overrides":[]},"gridPos":{"h":8,"w":8,"x":0,"y":14},"id":12,"options":{"legend":{"calcs":[],"displayMode":"list","placement":"bottom","showLegend":true},"tooltip":{"mode":"multi","sort":"desc"}},"targets":[{"datasource":{"type":"prometheus","uid":"${datasource}"},"expr":"sum by (mirror) (rate(odradek_mirror_skipped_offsets_total{namespace=\"$namespace\",odradek_cluster=\"$cluster\",mirror=~\"$mirror\"}[$__rate_interval]))","format":"time_series","instant":false,"legendFormat":"{{mirror}}","range":true,"refId":"A"}],"title":"Skipped offsets","type":"timeseries"},
+        {"datasource":{"type":"prometheus","uid":"${datasource}"},"description":"The topics of the selected mirrors in each state.","fieldConfig":{"defaults":{"min":0,"unit":"short"},"overrides":[]},"gridPos":{"h":8,"w":8,"x":8,"y":14},"id":13,"options":{"legend":{"calcs":[],"displayMode":"list","placement":"bottom","showLegend":true},"tooltip":{"mode":"multi","sort":"desc"}},"targets":[{"datasource":{"type":"prometheus","uid":"${datasource}"},"expr":"sum by (state) (odradek_mirror_topics{namespace=\"$namespace\",odradek_cluster=\"$cluster\",mirror=~\"$mirror\"})","format":"time_series","instant":false,"legendFormat":"{{state}}","range":true,"refId":"A"}],"title":"Topics","type":"timeseries"},
+        {"datasource":{"type":"prometheus","uid":"${datasource}"},"description":"Topics and mirrors with each problem. The page Mirrors of the console shows the next steps.","fieldConfig":{"defaults":{"min":0,"unit":"short"},"overrides":[]},"gridPos":{"h":8,"w":8,"x":16,"y":14},"id":14,"options":{"legend":{"calcs":[],"displayMode":"list","placement":"bottom","showLegend":true},"tooltip":{"mode":"multi","sort":"desc"}},"targets":[{"datasource":{"type":"prometheus","uid":"${datasource}"},"expr":"sum by (reason) (odradek_mirror_problems{namespace=\"$namespace\",odradek_cluster=\"$cluster\",mirror=~\"$mirror\"})","format":"time_series","instant":false,"legendFormat":"{{reason}}","range":true,"refId":"A"}],"title":"Problems","type":"timeseries"}
       ]
     }
 ---

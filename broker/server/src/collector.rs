@@ -9,11 +9,13 @@
 //! - `broker_series`, `request_series` and `process` write the series whose number does not depend on the topics.
 //! - `snapshot` copies the state of the topics, partitions and groups that this broker owns. `topic_series` and
 //!   `group_series` write their series.
-//! - `share_series` writes the series of share groups, and `tiered_series` the series of tiered storage.
+//! - `share_series` writes the series of share groups, `tiered_series` the series of tiered storage, and
+//!   `mirror_series` the series of mirrors.
 //! - `measurements` periodically measures the values that need the disk, a lock or another broker.
 mod broker_series;
 mod group_series;
 mod measurements;
+mod mirror_series;
 mod process;
 mod request_series;
 mod share_series;
@@ -28,6 +30,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use odradek_metadata::BrokerSettings;
+use odradek_mirroring_tasks::Mirrors;
 use odradek_model::Account;
 use odradek_net::budget::Budget;
 use odradek_peers::controller::ControllerHandle;
@@ -68,6 +71,7 @@ pub struct MetricSources {
     /// Memory budget for responses.
     pub(crate) reads: Arc<Budget>,
     pub(crate) tiering: Option<Arc<Tiering>>,
+    pub(crate) mirrors: Option<Arc<Mirrors>>,
 }
 
 /// Writes the scrapes of one broker, and keeps the results of its periodic measurements.
@@ -111,6 +115,7 @@ impl Collector {
         process::write(&mut text);
         share_series::write(&mut text, sources, &measurements.queues);
         tiered_series::write(&mut text, sources);
+        mirror_series::write(&mut text, sources);
         let snapshot = Snapshot::of(sources, controller.is_controller, measurements.lag);
         let series_max = sources.settings.number("metrics.partition.series.max") as usize;
         write_snapshot(&mut text, &snapshot, series_max, &mut history.summed);

@@ -381,6 +381,68 @@ groups:
     annotations:
       summary: "The bucket of cluster {{ $labels.odradek_cluster }} contains unused objects that may be the only copy of their records."
       runbook_url: docs/guides/alerts.md#odradekobjectskept
+# Without the labels of the controller's pod, and with a range, so that an alert continues when another broker becomes the controller.
+- name: odradek-mirrors
+  rules:
+  # This begins with a series that each mirror has, so it also finds a mirror that has never had a sync point. A mirror whose topics
+  # have all been made writable is left out, because its source may have been shut down.
+  - alert: OdradekMirrorBehind
+    expr: |
+      max by (namespace, odradek_cluster, mirror) (max_over_time(odradek_mirror_paused[2m])) == 0
+      unless min by (namespace, odradek_cluster, mirror) (odradek_mirror_sync_point_age_seconds) < 300
+      unless (
+        max by (namespace, odradek_cluster, mirror) (odradek_mirror_topics{state=~"Promoted|FailedOver"}) > 0
+        unless max by (namespace, odradek_cluster, mirror) (odradek_mirror_topics{state=~"Checking|Copying|Mirroring|Promoting"}) > 0
+      )
+    for: 10m
+    labels:
+      severity: warning
+    annotations:
+      summary: "Mirror {{ $labels.mirror }} of cluster {{ $labels.odradek_cluster }} has no sync point, or an old one."
+      runbook_url: docs/guides/alerts.md#odradekmirrorbehind
+  - alert: OdradekMirrorFailed
+    expr: |
+      max by (namespace, odradek_cluster, mirror) (
+        max_over_time(odradek_mirror_problems{reason=~"SourceChanged|Diverged|MissingMarker|InvalidRecords"}[2m])
+      ) > 0
+    for: 5m
+    labels:
+      severity: critical
+    annotations:
+      summary: "Mirror {{ $labels.mirror }} of cluster {{ $labels.odradek_cluster }} has stopped copying some partitions permanently."
+      runbook_url: docs/guides/alerts.md#odradekmirrorfailed
+  # The sync point goes on without these topics and groups, so its age does not show them.
+  - alert: OdradekMirrorIncomplete
+    expr: |
+      max by (namespace, odradek_cluster, mirror) (
+        max_over_time(odradek_mirror_problems{reason=~"NotListed|NotAuthorized|GroupsNotCopied"}[2m])
+      ) > 0
+    for: 30m
+    labels:
+      severity: warning
+    annotations:
+      summary: "Mirror {{ $labels.mirror }} of cluster {{ $labels.odradek_cluster }} cannot copy some topics or groups."
+      runbook_url: docs/guides/alerts.md#odradekmirrorincomplete
+  - alert: OdradekMirrorSourceWritten
+    expr: |
+      max by (namespace, odradek_cluster, mirror) (
+        max_over_time(odradek_mirror_problems{reason="SourceWrittenAfterPromotion"}[2m])
+      ) > 0
+    labels:
+      severity: critical
+    annotations:
+      summary: "Mirror {{ $labels.mirror }} of cluster {{ $labels.odradek_cluster }} has found records that its source accepted after the promotion."
+      runbook_url: docs/guides/alerts.md#odradekmirrorsourcewritten
+  - alert: OdradekMirrorMayMissDeletions
+    expr: |
+      max by (namespace, odradek_cluster, mirror) (
+        max_over_time(odradek_mirror_problems{reason="MayMissDeletions"}[2m])
+      ) > 0
+    labels:
+      severity: warning
+    annotations:
+      summary: "Mirror {{ $labels.mirror }} of cluster {{ $labels.odradek_cluster }} may have missed tombstones of a compacted topic."
+      runbook_url: docs/guides/alerts.md#odradekmirrormaymissdeletions
 # Without the labels of the operator's pod, so that an alert continues when another pod becomes the leader.
 - name: odradek-operator
   rules:

@@ -1191,3 +1191,99 @@ tests:
       exp_annotations:
         summary: Capture lake cannot maintain the table of topic bad.
         runbook_url: docs/guides/alerts.md#odradektablemaintenancefails
+
+- name: the sync points of mirrors are old, missing, fresh, or no longer needed
+  interval: 1m
+  input_series:
+  - {series: 'odradek_mirror_paused{odradek_cluster="c",mirror="old"}', values: 0x20}
+  - {series: 'odradek_mirror_paused{odradek_cluster="c",mirror="never"}', values: 0x20}
+  - {series: 'odradek_mirror_paused{odradek_cluster="c",mirror="good"}', values: 0x20}
+  - {series: 'odradek_mirror_paused{odradek_cluster="c",mirror="ended"}', values: 0x20}
+  - {series: 'odradek_mirror_paused{odradek_cluster="c",mirror="paused"}', values: 1x20}
+  - {series: 'odradek_mirror_sync_point_age_seconds{odradek_cluster="c",mirror="old"}', values: 0+60x20}
+  - {series: 'odradek_mirror_sync_point_age_seconds{odradek_cluster="c",mirror="good"}', values: 1x4 600 1x14}
+  - {series: 'odradek_mirror_sync_point_age_seconds{odradek_cluster="c",mirror="ended"}', values: 600+60x20}
+  - {series: 'odradek_mirror_sync_point_age_seconds{odradek_cluster="c",mirror="paused"}', values: 600+60x20}
+  - {series: 'odradek_mirror_topics{odradek_cluster="c",mirror="old",state="Promoted"}', values: 1x20}
+  - {series: 'odradek_mirror_topics{odradek_cluster="c",mirror="old",state="Mirroring"}', values: 1x20}
+  - {series: 'odradek_mirror_topics{odradek_cluster="c",mirror="never",state="Promoted"}', values: 0x20}
+  - {series: 'odradek_mirror_topics{odradek_cluster="c",mirror="ended",state="FailedOver"}', values: 2x20}
+  - {series: 'odradek_mirror_topics{odradek_cluster="c",mirror="ended",state="Mirroring"}', values: 0x20}
+  alert_rule_test:
+  - {alertname: OdradekMirrorBehind, eval_time: 9m, exp_alerts: []}
+  - alertname: OdradekMirrorBehind
+    eval_time: 14m
+    exp_alerts:
+    - exp_labels: {severity: warning, odradek_cluster: c, mirror: never}
+      exp_annotations:
+        summary: Mirror never of cluster c has no sync point, or an old one.
+        runbook_url: docs/guides/alerts.md#odradekmirrorbehind
+  - alertname: OdradekMirrorBehind
+    eval_time: 15m
+    exp_alerts:
+    - exp_labels: {severity: warning, odradek_cluster: c, mirror: never}
+      exp_annotations:
+        summary: Mirror never of cluster c has no sync point, or an old one.
+        runbook_url: docs/guides/alerts.md#odradekmirrorbehind
+    - exp_labels: {severity: warning, odradek_cluster: c, mirror: old}
+      exp_annotations:
+        summary: Mirror old of cluster c has no sync point, or an old one.
+        runbook_url: docs/guides/alerts.md#odradekmirrorbehind
+
+- name: a mirror stays behind while another broker becomes the controller
+  interval: 1m
+  input_series:
+  - {series: 'odradek_mirror_paused{odradek_cluster="c",mirror="bad",instance="a"}', values: 0x4 stale}
+  - {series: 'odradek_mirror_paused{odradek_cluster="c",mirror="bad",instance="b"}', values: _x6 0x10}
+  alert_rule_test:
+  - alertname: OdradekMirrorBehind
+    eval_time: 10m
+    exp_alerts:
+    - exp_labels: {severity: warning, odradek_cluster: c, mirror: bad}
+      exp_annotations:
+        summary: Mirror bad of cluster c has no sync point, or an old one.
+        runbook_url: docs/guides/alerts.md#odradekmirrorbehind
+
+- name: mirrors have lasting problems, and others only passing ones
+  interval: 1m
+  input_series:
+  - {series: 'odradek_mirror_problems{odradek_cluster="c",mirror="bad",reason="Diverged"}', values: 0 1x40}
+  - {series: 'odradek_mirror_problems{odradek_cluster="c",mirror="bad",reason="NotListed"}', values: 1x40}
+  - {series: 'odradek_mirror_problems{odradek_cluster="c",mirror="bad",reason="SourceWrittenAfterPromotion"}', values: 0x2 1x40}
+  - {series: 'odradek_mirror_problems{odradek_cluster="c",mirror="bad",reason="MayMissDeletions"}', values: 0x2 1x40}
+  - {series: 'odradek_mirror_problems{odradek_cluster="c",mirror="good",reason="Diverged"}', values: 0x40}
+  - {series: 'odradek_mirror_problems{odradek_cluster="c",mirror="good",reason="GroupsNotCopied"}', values: 1x10 0x30}
+  - {series: 'odradek_mirror_problems{odradek_cluster="c",mirror="good",reason="Skipped"}', values: 1x40}
+  alert_rule_test:
+  - {alertname: OdradekMirrorFailed, eval_time: 5m, exp_alerts: []}
+  - alertname: OdradekMirrorFailed
+    eval_time: 6m
+    exp_alerts:
+    - exp_labels: {severity: critical, odradek_cluster: c, mirror: bad}
+      exp_annotations:
+        summary: Mirror bad of cluster c has stopped copying some partitions permanently.
+        runbook_url: docs/guides/alerts.md#odradekmirrorfailed
+  - {alertname: OdradekMirrorIncomplete, eval_time: 29m, exp_alerts: []}
+  - alertname: OdradekMirrorIncomplete
+    eval_time: 30m
+    exp_alerts:
+    - exp_labels: {severity: warning, odradek_cluster: c, mirror: bad}
+      exp_annotations:
+        summary: Mirror bad of cluster c cannot copy some topics or groups.
+        runbook_url: docs/guides/alerts.md#odradekmirrorincomplete
+  - {alertname: OdradekMirrorSourceWritten, eval_time: 2m, exp_alerts: []}
+  - alertname: OdradekMirrorSourceWritten
+    eval_time: 3m
+    exp_alerts:
+    - exp_labels: {severity: critical, odradek_cluster: c, mirror: bad}
+      exp_annotations:
+        summary: Mirror bad of cluster c has found records that its source accepted after the promotion.
+        runbook_url: docs/guides/alerts.md#odradekmirrorsourcewritten
+  - {alertname: OdradekMirrorMayMissDeletions, eval_time: 2m, exp_alerts: []}
+  - alertname: OdradekMirrorMayMissDeletions
+    eval_time: 3m
+    exp_alerts:
+    - exp_labels: {severity: warning, odradek_cluster: c, mirror: bad}
+      exp_annotations:
+        summary: Mirror bad of cluster c may have missed tombstones of a compacted topic.
+        runbook_url: docs/guides/alerts.md#odradekmirrormaymissdeletions

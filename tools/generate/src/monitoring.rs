@@ -12,7 +12,7 @@ use anyhow::{Context, Result};
 
 use crate::files::{GeneratedFile, read};
 
-const DASHBOARDS: [&str; 4] = ["cluster", "operator", "tables", "topics"];
+const DASHBOARDS: [&str; 5] = ["cluster", "mirrors", "operator", "tables", "topics"];
 const CHART_FILES: &str = "charts/odradek-operator/files";
 
 pub(crate) fn render() -> Result<Vec<GeneratedFile>> {

@@ -37,7 +37,7 @@ fn the_plain_manifest_equals_the_rendered_chart() -> Result<()> {
 fn the_chart_renders_only_what_is_enabled() -> Result<()> {
     assert_eq!(monitoring_objects(&[])?, [Value::Null; 0]);
     for (value, kind, count) in
-        [("podMonitor", "PodMonitor", 3), ("rules", "PrometheusRule", 1), ("dashboards", "ConfigMap", 4)]
+        [("podMonitor", "PodMonitor", 3), ("rules", "PrometheusRule", 1), ("dashboards", "ConfigMap", 5)]
     {
         let settings = [format!("monitoring.{value}.enabled=true"), format!("monitoring.{value}.labels.release=x")];
         let objects = monitoring_objects(&[&settings[0], &settings[1]])?;

@@ -25,6 +25,7 @@ mod chart;
 mod dashboards;
 mod faults;
 mod files;
+mod mirrors;
 mod operator;
 mod scrapers;
 mod series;
