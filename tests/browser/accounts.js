@@ -185,6 +185,7 @@ async function assertNothingLeaks({ page, api }, seen) {
     "/brokers/1",
     "/traffic",
     "/backup",
+    "/mirrors",
   ]) {
     await page.goto(path);
     const texts = (await page.content()) + (await (await api([`/api/v1${path === "/" ? "/health" : path}`])).text());

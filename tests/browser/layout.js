@@ -7,11 +7,11 @@ import { join } from "node:path";
 import { OAUTH_LISTENER, scramSettings, writeProperties } from "./harness/apache-kafka.js";
 import { logIn, openPage } from "./harness/browser.js";
 import { callApi } from "./harness/changes.js";
-import { check, isShort, results } from "./harness/check.js";
+import { check, isApacheKafka, isShort, results } from "./harness/check.js";
 import { connect } from "./harness/client.js";
 import { startCluster, startConsole } from "./harness/cluster.js";
 import { faultsInViews, layoutFaults, VIEWS } from "./harness/layout.js";
-import { freePort } from "./harness/programs.js";
+import { freePort, run } from "./harness/programs.js";
 import { startProvider } from "./harness/provider.js";
 import { follow, readStatus } from "./harness/records-page.js";
 import { eventually } from "./harness/waiting.js";
@@ -62,6 +62,11 @@ async function prepare({ client, listeners, url, registry }) {
   await client.reportTable("archive", "orders", { ...table, format: "Parquet", timeMs: 0, gaps: 1, lastGap: LONG });
   const stopped = { state: "Stopped", reason: LONG, location: LONG, maintenanceError: LONG };
   await client.reportTable(LONG.toUpperCase(), LONG, stopped);
+  if (!isApacheKafka) {
+    // Nothing listens at this address, so the mirror's page shows a problem.
+    const mirror = ["mirror", "create", LONG.slice(0, 63), "--source=127.0.0.1:1", `--topic=${LONG}`, "--no-check"];
+    await run(process.env.ODRADEK_BIN, [...mirror, `--bootstrap-server=${listeners.open}`]);
+  }
   await (await connect(listeners.open, LONG)).join(LONG, LONG);
   await client.createAcls([
     ["User:billing", "ALLOW", "READ", "TOPIC", "orders"],

@@ -78,6 +78,7 @@ fn pages_and_history_have_only_what_the_visitor_may_describe() {
         ("/group?name=billing", "Reset offsets", "3 records are unread"),
         ("/traffic", "Load of broker 0", "needs the Describe permission on the cluster"),
         ("/backup", "No deleted topics", "needs the Describe permission on the cluster"),
+        ("/mirrors", "No mirrors", "needs the Describe permission on the cluster"),
         ("/brokers/0", "secret-topic", "orders"),
         ("/topics/orders/settings", "href=\"/audit?topic=orders\"", "ACLs"),
         ("/audit", "secret-topic", "may not read the audit log"),

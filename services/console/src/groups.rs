@@ -151,7 +151,7 @@ async fn topic_page(
         }
     };
     let summary = crate::topic_summary::read(&mut *caller.client().await?, &name).await;
-    Ok(Page::topic(&name, TopicTab::Groups).subtitle(summary).body(live("groups", REFRESH_SECONDS, content)))
+    Ok(Page::topic(&name, TopicTab::Groups).subtitle(summary.line).body(live("groups", REFRESH_SECONDS, content)))
 }
 
 fn tone(verdict: &Verdict) -> Tone {

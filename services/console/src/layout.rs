@@ -19,6 +19,7 @@ pub(crate) enum Section {
     Clients,
     Connectors,
     Tables,
+    Mirrors,
     Brokers,
     Traffic,
     Backup,
@@ -31,7 +32,7 @@ pub(crate) enum Section {
 }
 
 /// Section, label, URL, and the key that opens it after `g`.
-const NAVIGATION: [(Section, &str, &str, &str); 13] = [
+const NAVIGATION: [(Section, &str, &str, &str); 14] = [
     (Section::Health, "Health", "/", "h"),
     (Section::Topics, "Topics", "/topics", "t"),
     (Section::Schemas, "Schemas", "/schemas", "s"),
@@ -40,6 +41,7 @@ const NAVIGATION: [(Section, &str, &str, &str); 13] = [
     (Section::Clients, "Clients", "/clients", "l"),
     (Section::Connectors, "Connectors", "/connectors", "c"),
     (Section::Tables, "Tables", urls::TABLES, "e"),
+    (Section::Mirrors, "Mirrors", urls::MIRRORS, "m"),
     (Section::Brokers, "Brokers", "/brokers", "b"),
     (Section::Traffic, "Traffic", "/traffic", "r"),
     (Section::Backup, "Backup", urls::BACKUP, "a"),

@@ -35,6 +35,7 @@ mod layout;
 mod limits;
 mod login;
 mod measurements;
+mod mirrors;
 mod options;
 mod order;
 mod platform;
@@ -76,6 +77,7 @@ fn register(routes: &mut routes::Routes) {
     clients::register(routes);
     connectors::register(routes);
     tables::register(routes);
+    mirrors::register(routes);
     brokers::register(routes);
     traffic::register(routes);
     backup::register(routes);

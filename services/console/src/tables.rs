@@ -96,7 +96,7 @@ async fn topic_page(
         @if list.tables.len() > PAGE_TABLES { (paging.links(&urls::topic_page(&name, "tables"), "table")) }
     };
     let summary = topic_summary::read(&mut *caller.client().await?, &name).await;
-    Ok(Page::topic(&name, TopicTab::Tables).subtitle(summary).body(live("tables", REFRESH_SECONDS, content)))
+    Ok(Page::topic(&name, TopicTab::Tables).subtitle(summary.line).body(live("tables", REFRESH_SECONDS, content)))
 }
 
 fn how_to_start(options: &Options, title: &str, topic: &str) -> Html {

@@ -7,26 +7,42 @@ use odradek_admin::overview::{Survey, TopicSummary};
 use odradek_admin::settings::{Setting, topic_settings};
 use odradek_admin::{Error, topic_name};
 use odradek_client::Client;
+use odradek_model::MIRROR_SOURCE_SETTING;
 use tokio::time::timeout;
 
-use crate::format;
+use crate::html::badge;
+use crate::{format, urls};
 
 /// The page matters more than its summary, and may already have waited 2 s for the same broker.
 const TIMEOUT: Duration = Duration::from_secs(1);
 
+pub(crate) struct Summary {
+    pub(crate) line: Html,
+    /// Whether a mirror is known to keep the topic read-only. If that is unknown, the brokers reject the changes that a page offers.
+    pub(crate) is_mirrored: bool,
+}
+
 /// Leaves out what the account may not see, and what the brokers do not report in time. The tabs name such causes.
-pub(crate) async fn read(client: &mut Client, name: &str) -> Html {
-    let mut parts = Vec::new();
+pub(crate) async fn read(client: &mut Client, name: &str) -> Summary {
+    let (mut parts, mut is_mirrored) = (Vec::new(), false);
     let read = async {
         let topic = topic_name(name)?;
         let summary = Survey::new(client).topic(&topic).await?;
         parts.extend(sizes(&summary));
         let settings = topic_settings(client, &topic).await?;
         parts.extend(cleanup(&settings));
+        let source = settings.iter().find(|setting| setting.name == MIRROR_SOURCE_SETTING);
+        is_mirrored = source.and_then(|setting| setting.value.as_deref()).is_some_and(|id| !id.is_empty());
         Ok::<_, Error>(())
     };
     let _ = timeout(TIMEOUT, Box::pin(read)).await;
-    html! { span #topic-summary { (parts.join(" · ")) } }
+    let line = html! {
+        @if is_mirrored {
+            (badge("read-only")) " " a href=(urls::with_query(urls::MIRRORS, &[("topic", name)])) { "Mirrored" } " "
+        }
+        span #topic-summary { (parts.join(" · ")) }
+    };
+    Summary { line, is_mirrored }
 }
 
 fn sizes(topic: &TopicSummary) -> Vec<String> {

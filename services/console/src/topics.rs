@@ -204,13 +204,13 @@ async fn settings_page(
     let can_be_tiered = !topic.belongs_to_brokers()
         && value(TIERING).is_some_and(|enabled| enabled.eq_ignore_ascii_case("false"))
         && value("cleanup.policy").is_some_and(|policy| !policy.contains("compact"));
-    let page = Page::topic(&name, TopicTab::Settings).subtitle(summary).actions(html! {
+    let page = Page::topic(&name, TopicTab::Settings).subtitle(summary.line).actions(html! {
         @if offers(Right::AlterConfigs) {
             a.button href=(urls::topic_page(&name, "change-settings")) { "Change settings" }
             @if can_be_tiered { a.button href=(urls::topic_page(&name, "enable-tiering")) { "Enable tiered storage" } }
         }
         @if offers(Right::Delete) && !topic.belongs_to_brokers() {
-            a.button.danger href=(urls::topic_page(&name, "empty")) { "Empty topic" }
+            @if !summary.is_mirrored { a.button.danger href=(urls::topic_page(&name, "empty")) { "Empty topic" } }
             a.button.danger href=(urls::topic_page(&name, "delete")) { "Delete topic" }
         }
     });

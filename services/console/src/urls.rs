@@ -8,6 +8,7 @@ use std::fmt::{Display, Write as _};
 
 pub(crate) const AUDIT: &str = "/audit";
 pub(crate) const BACKUP: &str = "/backup";
+pub(crate) const MIRRORS: &str = "/mirrors";
 pub(crate) const QUEUES: &str = "/queues";
 pub(crate) const TABLES: &str = "/tables";
 
@@ -61,6 +62,10 @@ pub(crate) fn group(name: &str) -> String {
 /// A page below a group, such as `reset`.
 pub(crate) fn group_page(name: &str, page: &str) -> String {
     format!("/group/{page}?name={}", encode(name))
+}
+
+pub(crate) fn mirror(name: &str) -> String {
+    format!("/mirror?name={}", encode(name))
 }
 
 pub(crate) fn user(name: &str) -> String {

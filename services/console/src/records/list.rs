@@ -77,10 +77,11 @@ pub(super) async fn page(
         return Ok(Redirect::to(&urls::topic_page(&name, "partitions")).into_response());
     }
     let rights = rights_on(&caller, &topic).await?;
-    let may_write = options.allow_changes && rights.allows(Operation::Write) && !topic.belongs_to_brokers();
-    let write = html! { @if may_write { a.button href=(urls::topic_page(&name, "write")) { "Produce" } } };
     let summary = topic_summary::read(&mut *caller.client().await?, &name).await;
-    let page = Page::topic(&name, TopicTab::Records).subtitle(summary).actions(write);
+    let is_writable = !topic.belongs_to_brokers() && !summary.is_mirrored;
+    let may_write = options.allow_changes && rights.allows(Operation::Write) && is_writable;
+    let write = html! { @if may_write { a.button href=(urls::topic_page(&name, "write")) { "Produce" } } };
+    let page = Page::topic(&name, TopicTab::Records).subtitle(summary.line).actions(write);
     if let Err(denied) = require(rights, Operation::Read, &topic) {
         return Ok(page.status(denied.status).body(notice(Tone::Neutral, message(&denied.detail))).into_response());
     }

@@ -120,12 +120,12 @@ async fn page(
             div { (picture(&topic)) (paging.links(if query.problems { &problems_url } else { &all_url }, "partition")) }
         }
     };
+    let summary = crate::topic_summary::read(&mut client, &name).await;
     let actions = html! {
-        @if may_add { a.button href=(urls::topic_page(&name, "add-partitions")) { "Add partitions" } }
+        @if may_add && !summary.is_mirrored { a.button href=(urls::topic_page(&name, "add-partitions")) { "Add partitions" } }
         @if may_move { a.button href=(urls::topic_page(&name, "move-replicas")) { "Move replicas" } }
     };
-    let summary = crate::topic_summary::read(&mut client, &name).await;
-    Ok(Page::topic(&name, TopicTab::Partitions).subtitle(summary).actions(actions).body(live(
+    Ok(Page::topic(&name, TopicTab::Partitions).subtitle(summary.line).actions(actions).body(live(
         "partitions",
         REFRESH_SECONDS,
         content,

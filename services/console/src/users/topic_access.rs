@@ -50,7 +50,7 @@ pub(super) async fn page(
         Err(reason) => html! { @if own.is_some() { div.card { (facts(own)) } } (reason) },
     };
     let summary = crate::topic_summary::read(&mut client, &name).await;
-    Ok(Page::topic(&name, TopicTab::Access).subtitle(summary).actions(actions).body(body))
+    Ok(Page::topic(&name, TopicTab::Access).subtitle(summary.line).actions(actions).body(body))
 }
 
 fn acl_sections(acls: &[Acl], topic: &str, own: Option<(&str, Html)>, may_change: bool) -> Html {
