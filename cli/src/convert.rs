@@ -53,7 +53,10 @@ enum Format {
     /// With --from-bootstrap: a bash script that adds the ACLs, quotas and users that resources cannot express to the
     /// new cluster.
     Access,
-    /// One object with resources, findings and commands.
+    /// The Mirrors that can copy a running cluster, or replace a KafkaMirrorMaker2 that does not rename topics. They make
+    /// their topics read-only, so they are not among the resources.
+    Mirrors,
+    /// One object with resources, mirrors, findings and commands.
     Json,
 }
 
@@ -91,6 +94,7 @@ fn print(conversion: &Conversion, format: Format) -> Result<ExitCode> {
         Format::Yaml => output::print(&conversion.yaml()),
         Format::Commands => output::print(&format!("#!/bin/sh\nset -eu\n{}\n", conversion.commands.join("\n"))),
         Format::Access => output::print(&bootstrap::access_script(conversion)),
+        Format::Mirrors => output::print(&conversion.mirrors_yaml()),
         Format::Json => output::print_json(conversion),
     };
     // A closed pipe must not hide the findings, nor their exit code.
@@ -104,7 +108,8 @@ fn print(conversion: &Conversion, format: Format) -> Result<ExitCode> {
         for finding in findings {
             let _ = writeln!(stderr, "{}", output::escaped(&finding.to_string()));
         }
-        let resources = count(conversion.resources().len(), "resource");
+        let written = if format == Format::Mirrors { conversion.mirrors() } else { conversion.resources() };
+        let resources = count(written.len(), "resource");
         let lost = conversion.count(Severity::Lost) + security;
         let _ = writeln!(stderr, "{resources} written; losses: {lost}, of which concern security: {security}");
         if format == Format::Yaml && !conversion.commands.is_empty() {

@@ -4,6 +4,7 @@
 //! The result contains no Cluster resource, because Kafka's protocol reveals neither volumes nor certificates. Instead,
 //! the findings tell the user what the Cluster needs.
 
+mod mirror;
 mod script;
 mod users;
 
@@ -18,6 +19,8 @@ use odradek_crds::Kind;
 use odradek_model::{SettingNotice, UnusedSetting};
 use serde_json::{Map, Value, json};
 
+pub use self::mirror::Connection;
+use crate::mirror::MIRROR_MAKER_TOPICS;
 use crate::resource::{self, Target};
 use crate::{Conversion, Severity, names, validate};
 
@@ -47,6 +50,8 @@ pub struct Source {
     pub quotas: Option<Vec<Quota>>,
     /// The names of the subscriptions to client metrics.
     pub metrics_subscriptions: Vec<String>,
+    /// How the cluster was reached. Without it, no Mirror is proposed.
+    pub connection: Option<Connection>,
 }
 
 /// A topic of the source.
@@ -80,7 +85,7 @@ impl Options {
 }
 
 /// Returns a Topic for each topic, a Group for each group with settings, and a User for each principal, as far as resources can
-/// express them.
+/// express them. Also proposes a Mirror.
 pub fn convert(source: &Source, options: &Options) -> Conversion {
     let mut conversion = Conversion::default();
     report_cluster(source, options, &mut conversion);
@@ -92,6 +97,11 @@ pub fn convert(source: &Source, options: &Options) -> Conversion {
         convert_group(group, settings.as_ref(), options, &mut conversion);
     }
     users::convert(source, options, &mut conversion);
+    if let Some(connection) = &source.connection {
+        let of_mirror_maker = MIRROR_MAKER_TOPICS.into_iter().chain(["heartbeats", "*.heartbeats"]);
+        let excluded = if has_mirror_maker { of_mirror_maker.map(str::to_owned).collect() } else { Vec::new() };
+        mirror::propose(connection, excluded, options.cluster(), options.target.namespace.as_deref(), &mut conversion);
+    }
     conversion
 }
 

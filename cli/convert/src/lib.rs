@@ -9,6 +9,7 @@
 //! contains secret values.
 
 pub mod kafka;
+mod mirror;
 pub mod names;
 mod report;
 pub mod resource;

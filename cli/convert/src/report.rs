@@ -51,6 +51,9 @@ impl fmt::Display for Finding {
 pub struct Conversion {
     /// Only [`Self::add`] adds to them, so all are valid.
     resources: Vec<Value>,
+    /// Proposed Mirrors, which are valid too. They are not among the resources, because they make topics read-only.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    mirrors: Vec<Value>,
     /// The differences between the source and the resources.
     pub findings: Vec<Finding>,
     /// Shell commands that copy the Secrets to which the resources refer.
@@ -75,6 +78,11 @@ impl Conversion {
         false
     }
 
+    /// Adds a Mirror that the caller has validated.
+    pub(crate) fn propose(&mut self, mirror: Value) {
+        self.mirrors.push(mirror);
+    }
+
     /// Adds a finding.
     pub fn report(&mut self, severity: Severity, object: &str, path: &str, message: impl Into<String>) {
         let (object, path) = (object.to_owned(), path.to_owned());
@@ -84,6 +92,16 @@ impl Conversion {
     /// The resources, in the order in which they were added.
     pub fn resources(&self) -> &[Value] {
         &self.resources
+    }
+
+    /// The proposed Mirrors.
+    pub fn mirrors(&self) -> &[Value] {
+        &self.mirrors
+    }
+
+    /// The proposed Mirrors as YAML documents.
+    pub fn mirrors_yaml(&self) -> String {
+        self.mirrors.iter().map(yaml::document).collect()
     }
 
     /// The number of findings of this severity.

@@ -160,6 +160,10 @@ impl Output {
                 "{first} and {second} would get the same name in one namespace; convert them into different namespaces"
             )));
         }
+        if resource["kind"] == "Mirror" {
+            self.conversion.propose(resource);
+            return Ok(());
+        }
         let severity =
             if ["Kafka", "KafkaUser"].contains(&document.kind.as_str()) { Severity::Security } else { Severity::Lost };
         if !self.conversion.add(&document.object(), resource, severity) {

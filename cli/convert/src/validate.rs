@@ -7,7 +7,7 @@
 
 use std::collections::BTreeSet;
 
-use odradek_crds::{Cluster, Group, Kind, Topic, User};
+use odradek_crds::{Cluster, Group, Kind, Mirror, Topic, User};
 use odradek_plan::cluster::omitted::OmittedKinds;
 use odradek_plan::cluster::operator_settings::OperatorSettings;
 use odradek_plan::cluster::reference::ClusterState;
@@ -16,7 +16,7 @@ use odradek_plan::cluster::{ObservedCluster, settings, validate as clusters};
 use odradek_plan::failure::ValidationError;
 use odradek_plan::managed::settings::INVALID_NEXT_STEP;
 use odradek_plan::user::validate::INVALID_ACL_NEXT_STEP;
-use odradek_plan::{group, topic, user};
+use odradek_plan::{group, mirror, topic, user};
 use serde_json::{Map, Value, json};
 
 use crate::{names, resource, schema};
@@ -79,6 +79,11 @@ fn by_operator(kind: Kind, resource: Value) -> serde_json::Result<Vec<Validation
         }
         Kind::Connect => odradek_plan::connect::validate::check_fields(&serde_json::from_value(resource)?),
         Kind::Capture => odradek_plan::capture::validate::check_fields(&serde_json::from_value(resource)?),
+        Kind::Mirror => {
+            let mirror: Mirror = serde_json::from_value(resource)?;
+            let checks = [mirror::validate::check_namespace(&mirror), mirror::validate::spec(&mirror, None).map(drop)];
+            checks.into_iter().filter_map(Result::err).collect()
+        }
         // Only the workers can validate its settings.
         Kind::Connector => Vec::new(),
     })

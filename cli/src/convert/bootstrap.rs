@@ -6,10 +6,10 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context as _, Result, anyhow};
 use clap::Args;
 use odradek_admin::settings::{self, Setting};
-use odradek_admin::{Error, acl, quota, topic, topic_name, user};
-use odradek_client::ClientConfig;
+use odradek_admin::{Error, acl, broker, quota, topic, topic_name, user};
+use odradek_client::{ClientConfig, Tls};
 use odradek_convert::Conversion;
-use odradek_convert::kafka::{self, Options, Source, SourceTopic};
+use odradek_convert::kafka::{self, Connection, Options, Source, SourceTopic};
 use odradek_convert::resource::Target;
 
 use crate::connection::{self, BOOTSTRAP_VARIABLE, retry};
@@ -65,6 +65,13 @@ fn password_files(folder: &Path) -> Result<BTreeMap<String, String>> {
 }
 
 async fn read(config: ClientConfig) -> Result<Source, Error> {
+    let mut connection = Connection {
+        bootstrap: config.bootstrap.clone(),
+        tls: config.tls.is_some(),
+        has_certificate: config.tls.as_ref().is_some_and(Tls::has_identity),
+        mechanism: config.sasl.as_ref().map(|sasl| sasl.mechanism().to_owned()),
+        fetch_version: 0,
+    };
     let client = &mut retry::connect(config, retry::CONNECT_TIMEOUT).await?;
     let mut topics = Vec::new();
     for listed in topic::list(client, false).await? {
@@ -77,7 +84,11 @@ async fn read(config: ClientConfig) -> Result<Source, Error> {
     }
     let brokers: Vec<i32> = client.brokers().collect();
     let broker_settings = match brokers.first() {
-        Some(broker) => unless_denied(settings::broker_settings(client, *broker).await)?,
+        Some(id) => {
+            let fetch = broker::apis(client, *id).await?.into_iter().find(|api| api.name == Some("Fetch"));
+            connection.fetch_version = fetch.map_or(0, |api| api.max_version);
+            unless_denied(settings::broker_settings(client, *id).await)?
+        }
         None => None,
     };
     let (has_authorizer, acls) = match acl::list(client).await {
@@ -110,6 +121,7 @@ async fn read(config: ClientConfig) -> Result<Source, Error> {
         acls,
         quotas,
         metrics_subscriptions,
+        connection: Some(connection),
     })
 }
 

@@ -18,6 +18,7 @@ fn empty() -> Source {
         acls: Some(Vec::new()),
         quotas: Some(Vec::new()),
         metrics_subscriptions: Vec::new(),
+        connection: None,
     }
 }
 
@@ -395,4 +396,41 @@ fn missing_rights_are_named_and_nothing_is_guessed() {
 fn subscriptions_to_client_metrics_are_reported() {
     let conversion = converted(&Source { metrics_subscriptions: vec!["slow-apps".to_owned()], ..empty() });
     assert!(conversion.findings.iter().any(|finding| finding.message.contains("slow-apps")));
+}
+
+fn connection(mechanism: &str, fetch_version: i16) -> Connection {
+    let (bootstrap, mechanism) = (vec!["a:9093".to_owned(), "b:9093".to_owned()], Some(mechanism.to_owned()));
+    Connection { bootstrap, tls: true, has_certificate: false, mechanism, fetch_version }
+}
+
+#[test]
+fn a_mirror_is_proposed_apart_from_the_resources() {
+    let topics = vec![topic("orders", &[]), topic("mm2-offsets.a.internal", &[])];
+    let conversion = converted(&Source { topics, connection: Some(connection("PLAIN", 13)), ..empty() });
+    assert_eq!(resource_names(&conversion), ["orders"]);
+    let [mirror] = conversion.mirrors() else { panic!("{conversion:?}") };
+    let source = json!({
+        "bootstrapServers": "a:9093,b:9093",
+        "tls": true,
+        "authentication": {"type": "plain"},
+        "secretName": "migration-source",
+    });
+    let exclude = ["mm2*.internal", "*.checkpoints.internal", "heartbeats", "*.heartbeats"];
+    let (topics, groups) = (json!({"include": ["*"], "exclude": exclude}), json!({"include": ["*"]}));
+    let spec = json!({"clusterRef": {"name": "kafka"}, "source": source, "topics": topics, "groups": groups});
+    assert_eq!(mirror["spec"], spec);
+    let note = &conversion.findings.last().unwrap().message;
+    assert!(note.contains("read-only") && note.contains("Secret migration-source with these keys: username"), "{note}");
+}
+
+#[test]
+fn no_mirror_is_proposed_for_old_brokers_or_tokens() {
+    for (connection, reason) in [
+        (connection("PLAIN", 12), "the brokers offer Fetch only up to version 12"),
+        (connection("OAUTHBEARER", 17), "a mirror logs in only with"),
+    ] {
+        let conversion = converted(&Source { connection: Some(connection), ..empty() });
+        assert!(conversion.mirrors().is_empty());
+        check_findings(&conversion, &[&format!("note: cluster: no Mirror is proposed, since {reason}")]);
+    }
 }

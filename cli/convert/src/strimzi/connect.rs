@@ -6,6 +6,7 @@ mod connector;
 mod differences;
 mod mirror;
 mod plugins;
+mod proposal;
 mod references;
 mod workers;
 
@@ -55,8 +56,11 @@ pub(super) fn convert<'a>(input: &Input<'a>) -> Vec<(Context<'a>, Vec<Value>)> {
         references.learn(&connection);
         let mut spec = workers::convert(&context, &connection, &mut references);
         add_access(&context, &connection, input, &mut spec);
-        let mut resources =
-            if is_mirror { mirror::convert(&context, &connection, &mut references) } else { Vec::new() };
+        let mut resources = if is_mirror {
+            mirror::convert(&context, &connection, &spec["clusterRef"], &mut references)
+        } else {
+            Vec::new()
+        };
         let own = own.into_iter().map(|document| {
             let mut beside = Context::of_client(document, None, "", input.user_names, input.options);
             beside.namespace = context.namespace.or(beside.namespace);

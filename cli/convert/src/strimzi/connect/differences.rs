@@ -9,7 +9,7 @@ use crate::strimzi::field::Field;
 use crate::{Severity, names};
 
 const OLD_IDENTITY_POLICY: &str = "io.strimzi.kafka.connect.mirror.IdentityReplicationPolicy";
-const IDENTITY_POLICY: &str = "org.apache.kafka.connect.mirror.IdentityReplicationPolicy";
+pub(super) const IDENTITY_POLICY: &str = "org.apache.kafka.connect.mirror.IdentityReplicationPolicy";
 /// Packages of the libraries that Strimzi adds to Kafka in its images.
 const STRIMZI_PACKAGES: [&str; 4] = ["io.strimzi.", "io.opentelemetry.", "io.opentracing.", "io.jaegertracing."];
 /// Classes that Kafka 4.0 has removed.

@@ -6,6 +6,7 @@ use odradek_plan::connect::config::is_reserved;
 use serde_json::{Map, Value, json};
 
 use super::connector;
+use super::proposal::{self, Connectors};
 use super::references::References;
 use crate::strimzi::context::Context;
 use crate::strimzi::field::Field;
@@ -38,7 +39,13 @@ fn cluster<'a>(spec: &Field<'a>, in_place: Field<'a>, alias: &Field<'_>) -> Fiel
     spec.get("clusters").items().into_iter().find(|one| one.peek()["alias"] == alias).unwrap_or(in_place)
 }
 
-pub(super) fn convert(context: &Context<'_>, target: &Field<'_>, references: &mut References<'_>) -> Vec<Value> {
+/// Returns the Connectors, and the Mirrors that are proposed in their place. `cluster_ref` is the Connect's `spec.clusterRef`.
+pub(super) fn convert(
+    context: &Context<'_>,
+    target: &Field<'_>,
+    cluster_ref: &Value,
+    references: &mut References<'_>,
+) -> Vec<Value> {
     let (spec, to) = (context.spec(), target.get("alias").text());
     let (mut resources, mut sources) = (Vec::new(), Vec::new());
     for mirror in spec.get("mirrors").items() {
@@ -62,6 +69,7 @@ pub(super) fn convert(context: &Context<'_>, target: &Field<'_>, references: &mu
         for (field, key) in PATTERNS {
             settings.extend(mirror.get(field).text().map(|pattern| (key.to_owned(), json!(pattern))));
         }
+        let mut configs = json!({});
         for (field, class, suffix) in CONNECTORS.into_iter().filter(|(field, ..)| mirror.get(field).peek().is_object())
         {
             let name = names::resource_name(&format!("{}-{from}-{suffix}", references.connect));
@@ -78,8 +86,13 @@ pub(super) fn convert(context: &Context<'_>, target: &Field<'_>, references: &mu
                 }
                 new["config"][key] = value.clone();
             }
+            configs[suffix] = new["config"].clone();
             resources.push(resource::new(Kind::Connector, &name, context.namespace, new));
         }
+        // The name of a Mirror is also a label, so it needs a short one, as a Cluster does.
+        let name = &names::cluster_name(&format!("{}-{from}", references.connect));
+        let connectors = Connectors { name, cluster_ref, records: &configs["records"], groups: &configs["groups"] };
+        resources.extend(proposal::propose(context, &mirror, &connectors));
     }
     for unused in spec.get("clusters").items().iter().filter(|one| one.unused().iter().any(|part| part.is_same(one))) {
         unused.note("not needed, since no converted mirror uses it");
