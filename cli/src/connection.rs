@@ -5,6 +5,7 @@ pub(crate) mod device_flow;
 mod files;
 mod jaas;
 mod login;
+pub(crate) mod mirror_source;
 pub(crate) mod profile;
 mod properties;
 pub(crate) mod registry;

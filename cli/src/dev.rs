@@ -14,6 +14,7 @@ mod demo;
 mod environment;
 mod files;
 mod login;
+mod mirror;
 mod plan;
 mod ports;
 mod ready;
@@ -50,6 +51,7 @@ use control::ControlSocket;
 use demo::Demo;
 use environment::{Environment, Node};
 use files::{FileOptions, Files, Overrides};
+use mirror::MirrorOptions;
 use plan::Plan;
 use ports::{ExtraListener, ListenAddress};
 use ready::Ready;
@@ -57,7 +59,7 @@ use reconciler::Reconciler;
 use registry::{Registry, RegistryOptions};
 use rest_proxy::RestProxyOptions;
 use restore_options::RestoreOptions;
-use security::SecurityOptions;
+use security::{ClientFiles, SecurityOptions};
 use tiered_storage::TieredStorageOptions;
 
 use crate::connection::read_config;
@@ -114,6 +116,9 @@ Examples:
 
   Work with a copy of a cluster, restored from its backup; the bucket is only read:
     odradek dev --restore-from s3://backups/kafka --data-dir ./copy
+
+  Work with a live, read-only copy of some topics of another cluster:
+    odradek dev --mirror kafka.example.com:9092 --mirror-topic orders --mirror-topic 'shop.*'
 
   In another terminal, test how an application handles the failure of a broker:
     odradek dev broker list
@@ -196,6 +201,8 @@ struct Options {
     tiered_storage: TieredStorageOptions,
     #[command(flatten, next_help_heading = "Restore from a backup")]
     restore: RestoreOptions,
+    #[command(flatten, next_help_heading = "Topics of another cluster")]
+    mirror: MirrorOptions,
     /// A Kafka broker setting; may be repeated. If `KAFKA_LISTENERS` is set, variables such as `KAFKA_NUM_PARTITIONS`
     /// are settings too.
     #[arg(long = "set", value_name = "NAME=VALUE", help_heading = CLUSTER)]
@@ -354,7 +361,7 @@ async fn serve(
     let client_files = plan.security.write_client_files(&bootstrap)?;
     let properties = client_files.as_ref().map(|files| files.properties.clone());
     let populated = tokio::select! {
-        demo = Box::pin(populate(options, &plan, &cluster, reconciler.as_mut(), properties.as_deref())) => demo.map_err(Err),
+        demo = Box::pin(populate(options, &plan, &cluster, reconciler.as_mut(), client_files.as_ref())) => demo.map_err(Err),
         signal = stop.requested() => Err(Ok(stopped_early(options, signal))),
     };
     let demo = match populated {
@@ -438,24 +445,30 @@ fn start_service<B, S>(name: &str, bound: Option<B>, start: impl FnOnce(B) -> an
     start(bound?).inspect_err(|error| files::print(&format!("no {name}: {error:#}"))).ok()
 }
 
-/// Creates the user, the resources of the files, and the demo. `properties` is the file with the clients' settings.
+/// Creates the user, the resources of the files, the mirror and the demo. `files` have the clients' settings.
+/// The schema registry starts later, so it finds a mirrored `_schemas`.
 async fn populate(
     options: &Options,
     plan: &Plan,
     cluster: &Cluster,
-    reconciler: Option<&mut Reconciler>,
-    properties: Option<&Path>,
+    mut reconciler: Option<&mut Reconciler>,
+    files: Option<&ClientFiles>,
 ) -> anyhow::Result<Option<Demo>> {
     if let Some(user) = &plan.security.user {
         cluster.create_user(user).await?;
     }
-    if let Some(reconciler) = reconciler {
+    if let Some(reconciler) = &mut reconciler {
         reconciler.apply(options.exec).await?;
+    }
+    if let Some(mirror) = options.mirror.read()? {
+        let account = registry::service_account(plan, files, reconciler.as_deref())?;
+        Box::pin(mirror.apply(account)).await.context("--mirror")?;
     }
     if !options.demo {
         return Ok(None);
     }
     let has_tiered_topic = options.tiered_storage.uses_default_store(&options.set);
+    let properties = files.map(|files| files.properties.as_path());
     Demo::prepare(demo_config(plan, properties)?, has_tiered_topic).await.map(Some).context("cannot start the demo")
 }
 

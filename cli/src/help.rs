@@ -28,6 +28,7 @@ const GROUPS: [(&str, &[&str]); 6] = [
             "volume",
             "tiered-storage",
             "backup",
+            "mirror",
         ],
     ),
     ("Your clusters and your account", &["profile", "login", "token", "logout"]),

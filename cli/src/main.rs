@@ -33,6 +33,7 @@ mod hints;
 mod kubectl;
 mod login;
 mod manifest_files;
+mod mirror;
 mod next_steps;
 mod output;
 mod perf;
@@ -122,6 +123,9 @@ enum Command {
     /// Show the state of the backup, and list, describe and verify its snapshots.
     #[command(alias = "backups")]
     Backup(backup::Arguments),
+    /// Copy topics from another cluster with their offsets, and promote them or fail them over.
+    #[command(alias = "mirrors")]
+    Mirror(mirror::Arguments),
     /// Write lines from the standard input to a topic.
     Produce(produce::Arguments),
     /// Read the records of a topic.
@@ -189,6 +193,7 @@ fn run(arguments: Arguments) -> anyhow::Result<ExitCode> {
         Command::Volume(arguments) => volume::run(arguments),
         Command::TieredStorage(arguments) => runtime()?.block_on(tiered_storage::run(arguments)),
         Command::Backup(arguments) => runtime()?.block_on(backup::run(arguments)),
+        Command::Mirror(arguments) => runtime()?.block_on(mirror::run(arguments)),
         Command::Produce(arguments) => runtime()?.block_on(produce::run(arguments)),
         Command::Consume(arguments) => runtime()?.block_on(consume::run(arguments)),
         Command::Copy(arguments) => runtime()?.block_on(copy::run(arguments)),

@@ -239,6 +239,10 @@ fn description(topic: &DescribedTopic) -> String {
             let _ = write!(text, "\n{}", output::table(["SETTING", "VALUE"], rows));
         }
     }
+    if let Some(source) = &topic.mirror_source {
+        let _ =
+            writeln!(text, "\nThe topic is read-only, since it mirrors cluster {source}; see `odradek mirror list`.");
+    }
     text
 }
 

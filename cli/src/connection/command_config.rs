@@ -120,7 +120,7 @@ pub(crate) fn check_settings(settings: &Properties) -> Result<()> {
     RegistrySettings::read(settings, &config, &mut files).map(drop)
 }
 
-fn interpret(settings: &Properties, files: &mut Files) -> Result<ClientConfig> {
+pub(super) fn interpret(settings: &Properties, files: &mut Files) -> Result<ClientConfig> {
     ensure!(settings.iter().next().is_some(), "the file has no settings");
     let has_java_setting =
         ["sasl.jaas.config", "ssl.truststore.location"].iter().any(|name| settings.get(name).is_some());

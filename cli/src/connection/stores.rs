@@ -30,27 +30,36 @@ pub(crate) fn system_tls() -> Tls {
     Tls::new(rustls_native_certs::load_native_certs().certs).unwrap_or_else(|_| Tls::trusting_nothing())
 }
 
-pub(super) fn tls(settings: &Properties, files: &mut Files) -> Result<Tls> {
-    let mut tls = if let Some(pem) = settings.get("ssl.truststore.certificates") {
-        let trusted = certificates(pem).and_then(|all| Ok(Tls::new(all)?));
-        trusted.context("ssl.truststore.certificates")?
-    } else if let Some(path) = settings.get("ssl.truststore.location") {
-        trust_store(Path::new(path), settings, files).context("ssl.truststore.location")?
-    } else {
-        system_tls()
-    };
-    let identity = match (settings.get("ssl.keystore.certificate.chain"), settings.get("ssl.keystore.key")) {
-        (Some(chain), Some(key)) => Some((
+/// The certificates of the trust store, if the settings have one.
+pub(super) fn authorities(settings: &Properties, files: &mut Files) -> Result<Option<Vec<CertificateDer<'static>>>> {
+    if let Some(pem) = settings.get("ssl.truststore.certificates") {
+        return certificates(pem).context("ssl.truststore.certificates").map(Some);
+    }
+    let read = |path| trust_store(Path::new(path), settings, files).context("ssl.truststore.location");
+    settings.get("ssl.truststore.location").map(read).transpose()
+}
+
+/// The client's certificate with its chain, and its key.
+pub(super) fn identity(settings: &Properties, files: &mut Files) -> Result<Option<Identity>> {
+    match (settings.get("ssl.keystore.certificate.chain"), settings.get("ssl.keystore.key")) {
+        (Some(chain), Some(key)) => Ok(Some((
             certificates(chain).context("ssl.keystore.certificate.chain")?,
             private_key(key, settings).context("ssl.keystore.key")?,
-        )),
+        ))),
         (None, None) => {
             let read = |path| key_store(Path::new(path), settings, files).context("ssl.keystore.location");
-            settings.get("ssl.keystore.location").map(read).transpose()?
+            settings.get("ssl.keystore.location").map(read).transpose()
         }
         _ => bail!("set both ssl.keystore.certificate.chain and ssl.keystore.key"),
-    };
-    if let Some((chain, key)) = identity {
+    }
+}
+
+pub(super) fn tls(settings: &Properties, files: &mut Files) -> Result<Tls> {
+    let is_inline = settings.get("ssl.truststore.certificates").is_some();
+    let setting = if is_inline { "ssl.truststore.certificates" } else { "ssl.truststore.location" };
+    let trusted = authorities(settings, files)?.map(Tls::new).transpose().context(setting)?;
+    let mut tls = trusted.unwrap_or_else(system_tls);
+    if let Some((chain, key)) = identity(settings, files)? {
         tls = tls.with_identity(chain, key)?;
     }
     match settings.get_even_empty("ssl.endpoint.identification.algorithm") {
@@ -77,9 +86,9 @@ fn read_store(path: &Path, files: &mut Files) -> Result<Store> {
     Ok(if text.contains("-----BEGIN ") { Store::Pem(text.into_owned()) } else { Store::Pkcs12(content) })
 }
 
-fn trust_store(path: &Path, settings: &Properties, files: &mut Files) -> Result<Tls> {
+fn trust_store(path: &Path, settings: &Properties, files: &mut Files) -> Result<Vec<CertificateDer<'static>>> {
     const PASSWORD: &str = "ssl.truststore.password";
-    let authorities = match read_store(path, files)? {
+    Ok(match read_store(path, files)? {
         Store::Pem(text) => certificates(&text)?,
         Store::Jks(content) => match jks::trusted_certificates(&content, settings.get(PASSWORD)) {
             Ok(all) => all.into_iter().map(|certificate| certificate.to_vec().into()).collect(),
@@ -95,8 +104,7 @@ fn trust_store(path: &Path, settings: &Properties, files: &mut Files) -> Result<
             let has_marks = all.iter().any(|bag| bag.trusted);
             all.iter().filter(|bag| bag.trusted || !has_marks).map(|bag| bag.cert.as_der().to_vec().into()).collect()
         }
-    };
-    Ok(Tls::new(authorities)?)
+    })
 }
 
 fn key_store(path: &Path, settings: &Properties, files: &mut Files) -> Result<Identity> {

@@ -166,7 +166,8 @@ fn add_owners(owners: &mut Owners, cluster: &str, items: Vec<Item>) {
             Some(Kind::User) => {
                 (&mut owners.users, spec["authentication"]["username"].as_str().unwrap_or(&name).to_owned())
             }
-            Some(Kind::Cluster | Kind::Team | Kind::Connect | Kind::Connector | Kind::Capture) | None => continue,
+            Some(Kind::Cluster | Kind::Team | Kind::Connect | Kind::Connector | Kind::Capture | Kind::Mirror)
+            | None => continue,
         };
         owned.insert(kafka_name, Arc::new(Owner { kind, name, namespace: Some(namespace), spec }));
     }

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! `odradek dev --file`: runs brokers as described by the `Cluster`, `Topic`, `Group` and `User` resources in YAML
-//! files. It uses the operator's code, but no Kubernetes.
+//! `odradek dev --file`: runs brokers as described by the `Cluster`, `Topic`, `Group`, `User` and `Mirror` resources in
+//! YAML files. It uses the operator's code, but no Kubernetes.
 //!
 //! This module reads the files, and `reconciler` applies them.
 mod cluster;
@@ -24,8 +24,8 @@ const USERS_SUFFIX: &str = "-users";
 
 #[derive(Debug, Args)]
 pub(super) struct FileOptions {
-    /// Directory or YAML file with Cluster, Topic, Group and User resources; may be repeated. Brokers, topics and users
-    /// follow changes to the files. A Cluster sets the ports, unless --listen has port 0.
+    /// Directory or YAML file with Cluster, Topic, Group, User and Mirror resources; may be repeated. Brokers, topics and
+    /// users follow changes to the files. A Cluster sets the ports, unless --listen has port 0.
     #[arg(
         short = 'f',
         long = "file",

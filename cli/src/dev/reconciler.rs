@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 //! Applies the resources in the files to the running brokers, at the start and again whenever the files change.
 mod desired;
+mod mirrors;
 mod users;
 
 use std::path::PathBuf;
@@ -58,7 +59,7 @@ pub(super) struct Reconciler {
 }
 
 impl Reconciler {
-    /// Validates Topics, Groups and Users. The brokers may start later.
+    /// Validates Topics, Groups, Users and Mirrors. The brokers may start later.
     pub(super) fn new(mut files: Files, plan: &Plan, cluster: Arc<Cluster>) -> Result<Self> {
         let certificates = SecretFolder(plan.security.folder.clone());
         files.cluster.set_addresses(&plan.listeners(), &certificates)?;
@@ -190,6 +191,9 @@ impl Reconciler {
         self.reconcile_topics().await;
         self.reconcile_groups().await;
         self.reconcile_users().await;
+        for managed in self.desired.mirrors.iter_mut().filter(|managed| managed.progress == Progress::Pending) {
+            Box::pin(mirrors::reconcile(managed, &self.kafka)).await;
+        }
         let applied = self.desired.applied();
         if applied == before { Ok(()) } else { applied.write(&self.applied_file) }
     }
@@ -308,9 +312,22 @@ impl Reconciler {
         remaining
     }
 
-    /// Deletes what the files have no more: topics and groups by their policy, and the access of users.
+    /// Deletes what the files have no more: mirrors, topics and groups by their policy, and the access of users.
     async fn remove(&mut self) {
-        let Applied { topics, groups, users } = std::mem::take(&mut self.desired.removed);
+        let Applied { topics, groups, users, mirrors } = std::mem::take(&mut self.desired.removed);
+        // A mirror that still ran would copy a deleted topic again.
+        for mirror in mirrors {
+            let mut changes = Vec::new();
+            match Box::pin(odradek_plan::mirror::reconcile::delete(&mirror, &self.kafka, &mut changes)).await {
+                Ok(()) => {
+                    for change in &changes {
+                        print(&change.note);
+                    }
+                }
+                Err(error) if is_final(&error) => print(&format!("cannot delete a mirror: {error}")),
+                Err(_) => self.desired.removed.mirrors.push(mirror),
+            }
+        }
         self.desired.removed.groups = self.delete(groups).await;
         self.desired.removed.topics = self.delete(topics).await;
         for user in users {

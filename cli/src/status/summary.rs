@@ -188,6 +188,7 @@ fn is_ok(type_: &str, status: &str) -> Option<bool> {
         | "SchemaRegistryReady"
         | "RestProxyReady"
         | "RolloutComplete"
+        | "CaughtUp"
         | "Balanced" => "True",
         "Stalled"
         | "ScaleDownBlocked"

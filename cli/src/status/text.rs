@@ -97,7 +97,7 @@ fn headline(page: &mut Page, summary: &Summary) {
             title.extend(summary.tasks_running.iter().map(|tasks| format!(", {tasks} tasks running")));
         }
         Kind::Capture => title.extend(summary.tables_running.iter().map(|tables| format!(", {tables} tables running"))),
-        Kind::Topic | Kind::Group | Kind::User | Kind::Team => {}
+        Kind::Topic | Kind::Group | Kind::User | Kind::Team | Kind::Mirror => {}
     }
     page.wrapped(BOLD, 0, &title);
 

@@ -27,7 +27,8 @@ const FIELDS: &str = "
     tasksRunning teams time timeZone topicId topicName topics topologyKey transactionalIds type uid unfinished
     unprotectedTopics updateRevision userNameClaim userNamePrefix username users values version volume volumeMode
     volumeName whenUnsatisfiable windowEnd windowStart worker workersReady zone zones log-level
-    from interval lastCommit lastGap maintenance onBadRecord retention tablesRunning topic updatedAt";
+    from interval lastCommit lastGap maintenance onBadRecord retention tablesRunning topic updatedAt
+    bytesPerSecond exclude include mirrorId sentAt sourceClusterId syncPoint";
 /// Fields with a URL, which stays without its account and its query.
 const URL_FIELDS: &str =
     "endpoint issuer jwksUri location mavenRepository otlpEndpoint path proxy publicUrl tokenUrl url";

@@ -145,7 +145,7 @@ impl Kubernetes<'_> {
                     connect["kind"] == Kind::Connect.name()
                         && name_of(connect) == text_at(resource, "/spec/connectRef/name")
                 }),
-                Kind::Topic | Kind::Group | Kind::User | Kind::Team | Kind::Connect | Kind::Capture => {
+                Kind::Topic | Kind::Group | Kind::User | Kind::Team | Kind::Connect | Kind::Capture | Kind::Mirror => {
                     let namespace = text_at(resource, "/spec/clusterRef/namespace");
                     text_at(resource, "/spec/clusterRef/name") == self.cluster
                         && (namespace.is_empty() || namespace == text_at(resource, "/metadata/namespace"))

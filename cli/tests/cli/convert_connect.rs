@@ -135,3 +135,46 @@ fn a_setting_is_reported_only_if_its_meaning_changes() {
         assert!(messages.contains(expected) && messages.is_empty() == expected.is_empty(), "{key}: {messages}");
     }
 }
+
+/// The sample, after its MirrorMaker has been told not to rename topics, and has got this further setting.
+fn without_renaming(setting: &str, value: &str) -> Conversion {
+    let mut documents = sample();
+    let config = &mut documents[5]["spec"]["mirrors"][0]["sourceConnector"]["config"];
+    config["replication.policy.class"] = json!("io.strimzi.kafka.connect.mirror.IdentityReplicationPolicy");
+    config[setting] = json!(value);
+    convert(&documents, None)
+}
+
+#[test]
+fn a_mirror_is_proposed_beside_the_stopped_connectors_of_a_mirror_maker_that_does_not_rename() {
+    assert!(convert(&sample(), None).mirrors().is_empty());
+    let conversion = without_renaming("topics.blacklist", r"shop\.tmp.*");
+    let [mirror] = conversion.mirrors() else { panic!("{:#?}", conversion.findings) };
+    assert_eq!(mirror["metadata"], json!({"name": "inbound-east", "namespace": "kafka"}));
+    let expected = json!({
+        "clusterRef": {"name": "main"},
+        "source": {
+            "bootstrapServers": "east-kafka-bootstrap:9093",
+            "tls": true,
+            "authentication": {"type": "scram-sha-512"},
+            "secretName": "inbound-east-source",
+        },
+        "topics": {"include": ["shop*"], "exclude": ["shop.tmp*", "mm2*.internal", "*.checkpoints.internal"]},
+        "groups": {"include": ["*"], "exclude": ["console-consumer-*", "connect-*", "__*"]},
+    });
+    assert_eq!(mirror["spec"], expected);
+    assert!(!conversion.yaml().contains("kind: Mirror"));
+    assert_eq!(spec(&conversion, "inbound-east-records")["state"], "Stopped");
+}
+
+#[test]
+fn no_mirror_is_proposed_if_it_would_copy_other_topics_or_records() {
+    for (setting, value, reason) in [
+        ("topics.exclude", "shop-[0-9]+", "the regular expression in topics.exclude has no exact equivalent"),
+        ("transforms", "mask", "nothing like the setting transforms"),
+    ] {
+        let conversion = without_renaming(setting, value);
+        assert!(conversion.mirrors().is_empty());
+        assert!(conversion.findings.iter().any(|one| one.message.contains(reason)), "{:#?}", conversion.findings);
+    }
+}

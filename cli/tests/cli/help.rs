@@ -111,7 +111,7 @@ fn help_is_grouped_and_only_commands_are_wider_than_100_columns() {
 fn each_example_belongs_to_a_test() {
     let commands =
         CLIENT_COMMANDS.iter().copied().chain(KUBERNETES_COMMANDS).chain(["dev", "connector", "volume", "backup"]);
-    let commands = commands.chain(crate::device_login::COMMANDS).chain(["capture", "perf", "support-bundle"]);
+    let commands = commands.chain(crate::device_login::COMMANDS).chain(["capture", "perf", "support-bundle", "mirror"]);
     let tested: Vec<_> = commands.flat_map(|name| examples(&[name])).collect();
     let others: Vec<_> = examples(&[]).into_iter().filter(|example| !tested.contains(example)).collect();
     assert!(tested.len() > 100 && others.is_empty(), "{} are tested, but not {others:#?}", tested.len());
@@ -174,7 +174,8 @@ fn the_examples_for_clients_run() -> Result<()> {
 fn the_examples_of_dev_run() -> Result<()> {
     let (mut terminal, mut with_brokers) = (open_terminal()?, open_terminal()?);
     with_brokers.serve("odradek dev --brokers 3")?;
-    for example in examples(&["dev"]).into_iter().filter(|example| !needs_backup(example)) {
+    // The tests of mirrors run the example that needs a source.
+    for example in examples(&["dev"]).into_iter().filter(|one| !needs_backup(one) && !one.contains("--mirror")) {
         if example.starts_with("odradek dev broker ") {
             with_brokers.run(&example)?;
         } else if example.contains("--exec") {

@@ -13,6 +13,7 @@ mod connectors;
 mod console;
 mod console_backup;
 mod console_clusters;
+mod console_mirrors;
 mod console_pages;
 mod console_records;
 mod console_start;
@@ -33,6 +34,7 @@ mod hung_broker;
 mod lag;
 mod leaders;
 mod login;
+mod mirrors;
 mod options;
 mod other_format;
 mod perf;
@@ -192,6 +194,14 @@ fn wrong_arguments_have_exit_code_2() {
         &["quota", "alter", "--user", "a"],
         &["quota", "alter", "--user", "User:a", "--set", "producer_byte_rate=1"],
         &["login"],
+        &["mirror", "create", "m", "--source", "kafka"],
+        &["mirror", "create", "m", "--topic", "t"],
+        &["mirror", "create", "m", "--topic", "t.+", "--source", "kafka"],
+        &["mirror", "create", "m", "--topic", "t", "--source", "kafka", "--source-password", "secret"],
+        &["mirror", "alter", "m", "--source-user", "alice"],
+        &["mirror", "describe", "a b"],
+        &["dev", "--mirror", "kafka"],
+        &["dev", "--mirror-topic", "t"],
         &["transaction", "abort"],
         &["transaction", "abort", "--partition", "t-0"],
         &["transaction", "abort", "id", "--partition", "t-0", "--offset", "1"],
@@ -294,6 +304,9 @@ fn every_command_has_examples_and_completions() {
         &["backup", "verify"],
         &["topic", "restore"],
         &["topic", "purge"],
+        &["mirror", "create"],
+        &["mirror", "promote"],
+        &["mirror", "failover"],
         &["produce"],
         &["consume"],
         &["copy"],

@@ -1,8 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 //! Runs the commands of docs/guides/recovery.md that need no Kubernetes. A directory takes the place of the bucket.
-use anyhow::{Result, anyhow, ensure};
+use anyhow::{Result, ensure};
 use odradek_admin::position::now_ms;
-use odradek_harness::documented::{Step, read_steps};
+use odradek_harness::documented::{Step, read_section, read_steps};
 use odradek_harness::{TIMEOUT, eventually};
 use serde_json::Value;
 
@@ -17,11 +17,8 @@ const DRILL: &str = "A monthly drill";
 const DELETED_TOPIC: &str = "Restore a deleted topic";
 const UNDO: &str = "Undo a wrong retention or a bad deployment";
 
-/// The blocks of commands below a heading. Their number is checked, so that a new block cannot stay untested.
 fn section<const N: usize>(heading: &str) -> Result<[Step; N]> {
-    let mut steps = read_steps(PAGE)?;
-    steps.retain(|step| step.heading == heading);
-    <[Step; N]>::try_from(steps).map_err(|steps| anyhow!("{heading:?} has {} blocks instead of {N}", steps.len()))
+    read_section(PAGE, heading)
 }
 
 /// Runs a block, compares its output with the page, and returns the output.

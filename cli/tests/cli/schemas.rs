@@ -542,3 +542,32 @@ fn a_subject_inherits_its_level_and_its_mode_unless_it_has_its_own() {
     }
     assert_has(&dev.error(&["schema", "compatibility", "a", "--set=some"]), "42203");
 }
+
+#[test]
+fn the_registry_of_a_standby_is_read_only_until_the_failover() {
+    let options = [ONE_OFFSETS_PARTITION, "--set=transaction.state.log.num.partitions=1", "--http=127.0.0.1:0"];
+    let (source, standby) = (Dev::start(&options), Dev::start(&options));
+    let register = |dev: &Dev, name: &str| {
+        dev.call_registry(&format!("POST /subjects/{name}/versions"), &json!({"schema": format!("\"{name}\"")}))
+    };
+    let schema_of =
+        |id: u64| standby.call_registry(&format!("GET /schemas/ids/{id}"), &Value::Null).1["schema"].clone();
+    assert_eq!(register(&source, "string"), (200, json!({"id": 1})));
+
+    // A read must not create the topic, or the mirror could not.
+    assert_eq!(schema_of(1), Value::Null);
+    standby.ok(&["mirror", "create", "main", "--source", source.bootstrap(), "--topic", "_schemas"]);
+    wait_until("the first schema", || schema_of(1) == "\"string\"");
+    assert_eq!(register(&source, "long"), (200, json!({"id": 2})));
+    wait_until("the second schema", || schema_of(2) == "\"long\"");
+
+    assert_eq!(register(&standby, "long"), (200, json!({"id": 2})), "producers may register a known schema");
+    let (status, error) = register(&standby, "double");
+    assert_eq!((status, &error["error_code"]), (422, &json!(42205)));
+    assert_has(error["message"].as_str().unwrap(), "odradek mirror failover");
+
+    let fail_over = || standby.run_with(&words("mirror failover main --yes"), b"").status.success();
+    wait_until("the end of the first copy, before which a compacted topic needs --force", fail_over);
+    assert_eq!(register(&standby, "double"), (200, json!({"id": 100_003})));
+    assert_eq!(schema_of(2), "\"long\"");
+}

@@ -4,7 +4,7 @@
 use std::path::Path;
 use std::process::Command;
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result, anyhow, ensure};
 
 /// The commands whose examples need an operator. `make e2e` runs their examples, and `make test-all` all others.
 pub const KUBERNETES_COMMANDS: [&str; 6] = ["status", "restart", "rebalance", "pause", "resume", "client-files"];
@@ -41,6 +41,13 @@ pub fn read_steps(page: &str) -> Result<Vec<Step>> {
     let steps = parse_steps(&text);
     ensure!(!steps.is_empty(), "{page} has no commands");
     Ok(steps)
+}
+
+/// Reads the steps below a heading. Their number is checked, so that a new block cannot stay untested.
+pub fn read_section<const N: usize>(page: &str, heading: &str) -> Result<[Step; N]> {
+    let mut steps = read_steps(page)?;
+    steps.retain(|step| step.heading == heading);
+    <[Step; N]>::try_from(steps).map_err(|steps| anyhow!("{heading:?} has {} blocks instead of {N}", steps.len()))
 }
 
 fn parse_steps(page: &str) -> Vec<Step> {

@@ -32,7 +32,15 @@ pub fn start_streams(main_class: &str, arguments: &[&str], log: &Path) -> Result
 /// # Errors
 /// The jars are missing; with the command that installs them.
 pub fn start_flink(arguments: &[&str], log: &Path) -> Result<Process> {
-    start_compiled(flink_classpath()?, "FlinkCopy", arguments, log)
+    start_compiled(flink_classpath()?, &["FlinkCopy"], arguments, log)
+}
+
+/// Starts `tests/clients/java/FlinkSavepoint.java`. Its output goes to `log`.
+///
+/// # Errors
+/// The jars are missing; with the command that installs them.
+pub fn start_flink_with_savepoint(arguments: &[&str], log: &Path) -> Result<Process> {
+    start_compiled(flink_classpath()?, &["FlinkSavepoint", "FlinkCopy"], arguments, log)
 }
 
 /// Starts `tests/clients/java/SpringCopy.java`. Its output goes to `log`.
@@ -40,7 +48,7 @@ pub fn start_flink(arguments: &[&str], log: &Path) -> Result<Process> {
 /// # Errors
 /// The jars are missing; with the command that installs them.
 pub fn start_spring(arguments: &[&str], log: &Path) -> Result<Process> {
-    start_compiled(spring_classpath()?, "SpringCopy", arguments, log)
+    start_compiled(spring_classpath()?, &["SpringCopy"], arguments, log)
 }
 
 /// Writes an executable script like those of Kafka's `bin` folder, for a tool of Apache Kafka.
@@ -59,12 +67,12 @@ pub fn write_script(path: &Path, command: &Command) -> Result<()> {
     Ok(std::fs::set_permissions(path, std::fs::Permissions::from_mode(0o755))?)
 }
 
-/// Compiles the class into a folder beside the log.
-fn start_compiled(mut jars: Vec<PathBuf>, class: &str, arguments: &[&str], log: &Path) -> Result<Process> {
+/// Compiles the classes into a folder beside the log, and starts the first one.
+fn start_compiled(mut jars: Vec<PathBuf>, classes: &[&str], arguments: &[&str], log: &Path) -> Result<Process> {
     let folder = log.with_extension("classes");
-    compile_classes(&jars, &[class], &folder)?;
+    compile_classes(&jars, classes, &folder)?;
     jars.insert(0, folder);
-    start(&jars, class, arguments, log)
+    start(&jars, classes[0], arguments, log)
 }
 
 fn start(jars: &[PathBuf], main_class: &str, arguments: &[&str], log: &Path) -> Result<Process> {

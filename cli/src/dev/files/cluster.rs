@@ -273,19 +273,21 @@ fn keep_used_fields(cluster: &mut Cluster, brokers: u16) -> Result<Vec<String>> 
     Ok(ignored)
 }
 
-/// One broker with a listener in clear text, for files without a Cluster. It has the name to which the first Topic, Group or
-/// User refers.
+/// One broker with a listener in clear text, for files without a Cluster. It has the name to which the first other
+/// resource refers.
 fn default_cluster(resources: &Resources, port: u16) -> Result<Cluster> {
     // Port 0 selects a free one later, but the configuration has to have a port.
     let port = if port == 0 { 9092 } else { port };
     let topics = resources.topics.iter().map(|found| (&found.resource.spec.cluster_ref, &found.resource.metadata));
     let groups = resources.groups.iter().map(|found| (&found.resource.spec.cluster_ref, &found.resource.metadata));
     let users = resources.users.iter().map(|found| (&found.resource.spec.cluster_ref, &found.resource.metadata));
+    let mirrors = resources.mirrors.iter().map(|found| (&found.resource.spec.cluster_ref, &found.resource.metadata));
     let (ClusterRef { name, namespace }, metadata) = topics
         .chain(groups)
         .chain(users)
+        .chain(mirrors)
         .next()
-        .context("--file: found no Cluster, Topic, Group or User of odradek.dev/v1alpha1")?;
+        .context("--file: found no Cluster, Topic, Group, User or Mirror of odradek.dev/v1alpha1")?;
     check_name("spec.clusterRef.name", name)?;
     let namespace = namespace.as_ref().or(metadata.namespace.as_ref());
     let cluster: Value = json!({

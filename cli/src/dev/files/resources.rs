@@ -8,7 +8,7 @@ use k8s_openapi::ByteString;
 use k8s_openapi::api::core::v1::Secret;
 use odradek_convert::schema;
 use odradek_crds::capture::ValueFormat;
-use odradek_crds::{Capture, Cluster, GROUP, Group, Kind, Topic, User, VERSION};
+use odradek_crds::{Capture, Cluster, GROUP, Group, Kind, Mirror, Topic, User, VERSION};
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
@@ -33,6 +33,7 @@ pub(in crate::dev) struct Resources {
     pub(in crate::dev) topics: Vec<Found<Topic>>,
     pub(in crate::dev) groups: Vec<Found<Group>>,
     pub(in crate::dev) users: Vec<Found<User>>,
+    pub(in crate::dev) mirrors: Vec<Found<Mirror>>,
     pub(in crate::dev) secrets: Vec<Found<Secret>>,
     /// Kinds of the other documents.
     skipped: BTreeSet<String>,
@@ -42,6 +43,8 @@ pub(in crate::dev) struct Resources {
     captures: Vec<Capture>,
     /// Names of the Users whose Secret with the password is not in the files.
     without_secret: Vec<String>,
+    /// Names of the Mirrors whose Secret is not in the files. They are skipped.
+    mirrors_without_secret: Vec<String>,
 }
 
 /// The YAML files with their text. Those of a folder are in its subfolders too.
@@ -94,6 +97,7 @@ impl Resources {
                 Some(Kind::Topic) => resources.topics.push(typed(source, document)?),
                 Some(Kind::Group) => resources.groups.push(typed(source, document)?),
                 Some(Kind::User) => resources.users.push(typed(source, document)?),
+                Some(Kind::Mirror) => resources.mirrors.push(typed(source, document)?),
                 Some(Kind::Team) => drop(resources.skipped.insert(kind.to_string())),
                 Some(Kind::Connect | Kind::Connector) => {
                     resources
@@ -105,7 +109,24 @@ impl Resources {
             }
         }
         resources.generate_missing_passwords();
+        resources.skip_mirrors_without_secret();
         Ok(resources)
+    }
+
+    /// Files in Git rarely have the Secret of a Mirror either, and the other resources are of use without it.
+    fn skip_mirrors_without_secret(&mut self) {
+        for found in std::mem::take(&mut self.mirrors) {
+            if found.resource.spec.source.secret_name.is_some() && self.secret_of(&found.resource).is_none() {
+                self.mirrors_without_secret.extend(found.resource.metadata.name);
+            } else {
+                self.mirrors.push(found);
+            }
+        }
+    }
+
+    /// The Secret with the credentials for a Mirror's source.
+    pub(in crate::dev) fn secret_of(&self, mirror: &Mirror) -> Option<&Secret> {
+        self.secret(mirror.metadata.namespace.as_deref(), mirror.spec.source.secret_name.as_ref()?)
     }
 
     /// Files in Git rarely have the Secrets to which their Users refer.
@@ -133,7 +154,10 @@ impl Resources {
                 self.of_connect.join(", ")
             )
         });
-        skipped.into_iter().chain(of_connect).chain(self.captures.iter().map(capture_note)).chain(generated).collect()
+        let mirrors = self.mirrors_without_secret.iter();
+        let mirrors = mirrors.map(|name| format!("skipped Mirror {name}, since the files lack its Secret"));
+        let captures = self.captures.iter().map(capture_note);
+        skipped.into_iter().chain(of_connect).chain(captures).chain(mirrors).chain(generated).collect()
     }
 
     /// The Secret with this name.
@@ -160,12 +184,12 @@ fn capture_note(capture: &Capture) -> String {
     )
 }
 
-/// The namespace in which Topics, Groups and Users expect their Cluster, if they name only one. On Kubernetes, Argo CD or
+/// The namespace in which the other resources expect their Cluster, if they name only one. On Kubernetes, Argo CD or
 /// `kubectl -n` gives it to the other resources.
 fn implied_namespace(documents: &[(String, Value)]) -> Option<&str> {
     let named: BTreeSet<&str> = documents
         .iter()
-        .filter(|(_, one)| matches!(schema::kind_of(one), Some(Kind::Topic | Kind::Group | Kind::User)))
+        .filter(|(_, one)| matches!(schema::kind_of(one), Some(Kind::Topic | Kind::Group | Kind::User | Kind::Mirror)))
         .filter_map(|(_, one)| {
             one["spec"]["clusterRef"]["namespace"].as_str().or(one["metadata"]["namespace"].as_str())
         })
@@ -313,6 +337,17 @@ mod tests {
         assert_eq!(alone.notes(), ["these Users get a generated password, since the files lack their Secret: a"]);
         let both = parse(&format!("{user}\n---\n{{apiVersion: v1, kind: Secret, metadata: {{name: s}}}}")).unwrap();
         assert!(both.users[0].resource.spec.authentication.password.is_some() && both.notes().is_empty());
+    }
+
+    #[test]
+    fn a_mirror_is_skipped_if_its_secret_is_missing() {
+        let mirror = "{apiVersion: odradek.dev/v1alpha1, kind: Mirror, metadata: {name: a}, spec: {clusterRef: {name: c}, \
+            source: {bootstrapServers: 'kafka:9092', tls: true, secretName: s}, topics: {include: [orders]}}}";
+        let alone = parse(mirror).unwrap();
+        assert!(alone.mirrors.is_empty());
+        assert_eq!(alone.notes(), ["skipped Mirror a, since the files lack its Secret"]);
+        let both = parse(&format!("{mirror}\n---\n{{apiVersion: v1, kind: Secret, metadata: {{name: s}}}}")).unwrap();
+        assert!(both.mirrors.len() == 1 && both.notes().is_empty());
     }
 
     #[test]

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Tracks the valid Topics, Groups and Users in the files, each with its status, and the resources that have been
+//! Tracks the valid Topics, Groups, Users and Mirrors in the files, each with its status, and the resources that have been
 //! removed from the files.
 //!
 //! On Kubernetes, the API server stores this state. This module must not depend on running brokers.
@@ -9,12 +9,13 @@ use std::sync::Arc;
 use anyhow::{Context as _, Result, bail};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, ObjectMeta};
 use odradek_console::{Owner, Owners};
-use odradek_crds::{Group, Kind, Topic, User};
+use odradek_crds::{Group, Kind, Mirror, Topic, User};
 use odradek_plan::cluster::reference::ClusterState;
 use odradek_plan::failure::ValidationError;
 use odradek_plan::group::validate::{self as groups, ValidatedGroup};
 use odradek_plan::kafka::ClusterKey;
 use odradek_plan::managed::resource::{ManagedResource, cluster_key, is_same_object};
+use odradek_plan::mirror::validate::{self as mirrors, HashedCredentials};
 use odradek_plan::topic::validate::{self as topics, ValidatedTopic};
 use odradek_plan::user::credential;
 use odradek_plan::user::validate::{self as users, ValidatedUser};
@@ -53,6 +54,7 @@ pub(super) struct Desired {
     pub(super) topics: Vec<Managed<Topic, ValidatedTopic>>,
     pub(super) groups: Vec<Managed<Group, ValidatedGroup>>,
     pub(super) users: Vec<Managed<User, ValidatedUser>>,
+    pub(super) mirrors: Vec<Managed<Mirror, HashedCredentials>>,
     /// Resources that were applied, and that the files have no more.
     pub(super) removed: Applied,
 }
@@ -63,6 +65,8 @@ pub(super) struct Applied {
     pub(super) topics: Vec<Topic>,
     pub(super) groups: Vec<Group>,
     pub(super) users: Vec<User>,
+    #[serde(default)]
+    pub(super) mirrors: Vec<Mirror>,
 }
 
 impl Desired {
@@ -105,6 +109,17 @@ impl Desired {
             resource.status.iter_mut().for_each(|status| status.conditions.clear());
             desired.users.push(Managed { source: source.clone(), resource, valid, progress: Progress::Pending });
         }
+        for Found { source, resource } in &resources.mirrors {
+            let refused = |error| refusal(source, &[error]);
+            mirrors::check_namespace(resource).map_err(refused)?;
+            check_cluster(source, &mirrors::cluster_key(resource), &key)?;
+            mirrors::spec(resource, None).map_err(refused)?;
+            let valid = HashedCredentials::read(resource, resources.secret_of(resource)).map_err(refused)?;
+            let former = take(&mut desired.removed.mirrors, |former| former.metadata.name == resource.metadata.name);
+            let mut resource = Mirror { status: former.and_then(|former| former.status), ..resource.clone() };
+            resource.status.iter_mut().for_each(|status| status.conditions.clear());
+            desired.mirrors.push(Managed { source: source.clone(), resource, valid, progress: Progress::Pending });
+        }
         Ok(desired)
     }
 
@@ -112,7 +127,8 @@ impl Desired {
     pub(super) fn progress(&self) -> impl Iterator<Item = (&String, Progress)> {
         let topics = self.topics.iter().map(|managed| (&managed.source, managed.progress));
         let groups = self.groups.iter().map(|managed| (&managed.source, managed.progress));
-        topics.chain(groups).chain(self.users.iter().map(|managed| (&managed.source, managed.progress)))
+        let users = self.users.iter().map(|managed| (&managed.source, managed.progress));
+        topics.chain(groups).chain(users).chain(self.mirrors.iter().map(|managed| (&managed.source, managed.progress)))
     }
 
     /// The resources by their names in Kafka, for the console.
@@ -138,7 +154,9 @@ impl Desired {
         let topics = self.topics.iter().map(|managed| &managed.resource).filter(|topic| topic.status.is_some());
         let users = self.users.iter().map(|managed| &managed.resource).filter(|user| user.status.is_some());
         let groups = self.groups.iter().map(|managed| &managed.resource).filter(|group| group.status.is_some());
+        let mirrors = self.mirrors.iter().map(|managed| &managed.resource).filter(|mirror| mirror.status.is_some());
         Applied {
+            mirrors: mirrors.chain(&self.removed.mirrors).cloned().collect(),
             topics: topics.chain(&self.removed.topics).cloned().collect(),
             groups: groups.chain(&self.removed.groups).cloned().collect(),
             users: users.chain(&self.removed.users).cloned().collect(),

@@ -70,6 +70,11 @@ fn a_cluster_made_of_the_output_converts_to_the_same_output() {
     }
     assert!(!resources.contains("segment.bytes"), "a default is written: {resources}");
 
+    assert!(!resources.contains("kind: Mirror") && findings.contains("--output mirrors prints a Mirror"), "{findings}");
+    let mirror: serde_json::Value =
+        serde_yaml::from_str(&convert(old.bootstrap(), &["--output", "mirrors"]).1).unwrap();
+    assert_eq!(mirror["spec"]["source"], serde_json::json!({"bootstrapServers": old.bootstrap()}));
+
     bash(&old, "odradek acl create --principal 'User:*' --operation delete --topic orders --deny");
     let (code, script, findings) = convert(old.bootstrap(), &["--output", "access"]);
     assert!(code == Some(1) && findings.contains("SECURITY: ACL of User:*: Deny Delete on Topic orders"), "{findings}");
