@@ -1,6 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 # The other direction, on the workers of mirror-maker.yaml, which explains the settings. The Connectors are stopped, since their
-# position has to be set first. See docs/guides/migrate.md.
+# position has to be set first. See docs/guides/mirror-maker.md.
 apiVersion: odradek.dev/v1alpha1
 kind: Connector
 metadata:
