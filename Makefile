@@ -47,7 +47,7 @@ log-model: setup-base ## Compares 100,000 random histories of a log with its mod
 	$(BUILD) ODRADEK_LOG_SEEDS=$(or $(SEEDS),0..100000) cargo_test_optimised --test log -- --nocapture model:: corrupt_offsets:: --skip cleaner::
 
 .PHONY: sim
-sim: setup-base ## Runs 10,000 random histories of the quorum, then finds every planted bug; the same for consumer and streams groups and the schema registry; 10,000 of whole clusters, and 10,000 more each with queues, with tiered topics and with restores from backups.
+sim: setup-base ## Runs 10,000 random histories of the quorum, then finds every planted bug; the same for consumer and streams groups and the schema registry; 10,000 of whole clusters, and 10,000 more each with queues, with tiered topics, with restores from backups and with mirrors.
 	$(BUILD) ODRADEK_SEEDS=$(or $(SEEDS),0..10000) cargo_test_optimised --test sim -- --include-ignored --nocapture quorum::
 	$(BUILD) ODRADEK_GROUP_SEEDS=$(or $(SEEDS),0..10000) cargo_test_optimised --test sim -- --nocapture groups::
 	$(BUILD) ODRADEK_REGISTRY_SEEDS=$(or $(SEEDS),0..10000) cargo_test_optimised --test sim -- --nocapture registry::
@@ -55,17 +55,19 @@ sim: setup-base ## Runs 10,000 random histories of the quorum, then finds every 
 	$(BUILD) ODRADEK_QUEUE_SEEDS=$(or $(SEEDS),0..10000) cargo_test_optimised --test sim -- --nocapture queues::
 	$(BUILD) ODRADEK_TIERED_SEEDS=$(or $(SEEDS),0..10000) cargo_test_optimised --test sim -- --nocapture tiered::
 	$(BUILD) ODRADEK_BACKUP_SEEDS=$(or $(SEEDS),0..10000) cargo_test_optimised --test sim -- --nocapture backups::
+	$(BUILD) ODRADEK_MIRROR_SEEDS=$(or $(SEEDS),0..10000) cargo_test_optimised --test sim -- --nocapture mirrors::
 
 .PHONY: sim-capture
 sim-capture: setup-base ## Runs 10,000 random histories of two captures that write one table or one directory of files, and finds their planted bugs.
 	$(BUILD) ODRADEK_CAPTURE_SEEDS=$(or $(SEEDS),0..10000) cargo_test --test capture -- --nocapture simulation::
 
 .PHONY: sim-mistakes
-sim-mistakes: setup-base ## Looks for every planted bug of replicas, controller, queues, tiered storage and backups in histories of clusters; ODRADEK_BUG=part of a name.
+sim-mistakes: setup-base ## Looks for every planted bug of replicas, controller, queues, tiered storage, backups and mirrors in histories of clusters; ODRADEK_BUG=part of a name.
 	$(BUILD) cargo_test_optimised --test sim -- --ignored --nocapture cluster::
 	$(BUILD) cargo_test_optimised --test sim -- --ignored --nocapture queues::
 	$(BUILD) cargo_test_optimised --test sim -- --ignored --nocapture tiered::
 	$(BUILD) cargo_test_optimised --test sim -- --ignored --nocapture backups::
+	$(BUILD) cargo_test_optimised --test sim -- --ignored --nocapture mirrors::
 
 .PHONY: fuzz
 fuzz: setup-base ## Runs each fuzz target for FUZZ_SECONDS (default 60); ARGS=names of targets, or --help.
@@ -219,8 +221,12 @@ check-ecosystem: setup-ecosystem ## Kafka Connect between two databases, and Mir
 	tools/checks/run ecosystem $(ARGS)
 
 .PHONY: check-migration
-check-migration: setup-clients ## Move topics, users and running clients from Apache Kafka and back, by the commands of docs/guides/migrate.md.
+check-migration: setup-streams setup-frameworks ## Move users and running clients from Apache Kafka, with a mirror and with MirrorMaker 2, as the guides say.
 	tools/checks/run migration $(ARGS)
+
+.PHONY: check-mirror-figures
+check-mirror-figures: setup-ecosystem ## Measure the latency and CPU of a mirror beside MirrorMaker 2, the time of its end, and its idle partitions.
+	tools/checks/run mirror-figures $(ARGS)
 
 .PHONY: check-exactly-once
 check-exactly-once: setup-streams ## Transactions of Kafka Streams, Java's client, librdkafka and franz-go, while clients and brokers are killed.

@@ -36,7 +36,7 @@ public final class FlinkCopy {
     private FlinkCopy() {}
 
     /** Partition, key and value of a record. */
-    private static final class Reader implements KafkaRecordDeserializationSchema<Tuple3<Integer, byte[], byte[]>> {
+    static final class Reader implements KafkaRecordDeserializationSchema<Tuple3<Integer, byte[], byte[]>> {
         @Override
         public void deserialize(
                 ConsumerRecord<byte[], byte[]> record, Collector<Tuple3<Integer, byte[], byte[]>> collector) {
@@ -49,7 +49,7 @@ public final class FlinkCopy {
         }
     }
 
-    private static final class Writer implements KafkaRecordSerializationSchema<Tuple3<Integer, byte[], byte[]>> {
+    static final class Writer implements KafkaRecordSerializationSchema<Tuple3<Integer, byte[], byte[]>> {
         private final String topic;
 
         Writer(String topic) {

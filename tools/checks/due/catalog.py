@@ -87,6 +87,7 @@ SIMULATIONS = [
         "queues": histories("QUEUE_SEEDS", "queues::", 20, FOUR_SLICES),
         "tiered": histories("TIERED_SEEDS", "tiered::", 20, TWO_SLICES),
         "backups": histories("BACKUP_SEEDS", "backups::", 20, TWO_SLICES),
+        "mirrors": histories("MIRROR_SEEDS", "mirrors::", 20, FOUR_SLICES),
         "refills": histories("REFILL_SEEDS", "refills::", 2, Seeds(10_000, 1_000)),
         "adoption": histories("ADOPTION_SEEDS", "tiered::a_cluster_on_restored_volumes_has", 2, Seeds(10_000, 100)),
         "slow-consumers": histories("SLOW_CONSUMER_SEEDS", "tiered::a_consumer_with_long_pauses", 2, Seeds(10_000, 100)),
@@ -112,6 +113,7 @@ SIMULATIONS = [
         "queues": part(sim("--ignored queues::"), 10),
         "tiered": part(sim("--ignored tiered::"), 5),
         "backups": part(sim("--ignored backups::"), 10),
+        "mirrors": part(sim("--ignored mirrors::"), 5),
     }, **SIM),
     # From 500 seeds on, each kind of event must occur.
     Check("sim-capture", "make sim-capture SEEDS={seeds}", 10, seeds=ONE_SLICE, days=2,
@@ -229,7 +231,10 @@ WITH_CLIENTS = [
     # A run in which no client has read from the bucket has checked nothing.
     Check("check-tiered", "make check-tiered", 20, days=14, **ALL_TOOLS, build=debug_build("clients"),
           evidence=r"the broker has cached [1-9][0-9]* bytes from the bucket"),
-    Check("check-migration", "make check-migration", 10, days=14, **CLIENTS),
+    Check("check-migration", "make check-migration", 20, days=14, setup="make setup-streams setup-frameworks",
+          build=debug_build("clients"), needs=GO),
+    Check("check-mirror-figures", "make check-mirror-figures", 12, days=14, setup="make setup-ecosystem",
+          build=f"{debug_build('clients')} && {DIST_BUILD}", needs_idle_machine=True),
     *target("check-console", {
         "pages": part(
             "make check-console ARGS='first-day first-day-kafka shop hostile accounts accounts-kafka layout failures clients "

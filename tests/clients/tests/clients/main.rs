@@ -17,6 +17,7 @@ mod hand_over;
 mod kcat;
 mod kill;
 mod legacy_clients;
+mod mirror_figures;
 mod native;
 mod numbered;
 mod older_java;

@@ -127,7 +127,14 @@ impl<'a> PartitionHistory<'a> {
 
     /// Checks that all offsets below `end` were read. Returns the number of repeated reads.
     pub(crate) fn check_read(&self, end: i64) -> Result<i64> {
-        let mut reads: Vec<_> = self.0.iter().filter_map(|(_, ownership)| ownership.read.as_ref()).collect();
+        self.check_read_except(end, None)
+    }
+
+    /// The same for a log that has a control record at the offset `control`.
+    pub(crate) fn check_read_except(&self, end: i64, control: Option<i64>) -> Result<i64> {
+        let control = control.map(|offset| offset..offset + 1);
+        let mut reads: Vec<_> =
+            self.0.iter().filter_map(|(_, ownership)| ownership.read.as_ref()).chain(&control).collect();
         reads.sort_by_key(|read| read.start);
         let next = reads.iter().fold(0, |next, read| if read.contains(&next) { read.end } else { next });
         ensure!(next >= end, "offset {next} of {end} was not read");

@@ -1,9 +1,11 @@
 // SPDX-License-Identifier: Apache-2.0
 //! Moves topics, users, ACLs, quotas and running clients from Apache Kafka to Odradek, and the clients back.
-//! The commands are those of docs/guides/migrate.md; a command on the page that does not run here is an error.
+//! The commands are those of docs/guides/migrate.md and docs/guides/mirror-maker.md; a command on these pages that does not run
+//! here is an error. This file has the way with MirrorMaker 2, and `same_offsets` the way with a mirror.
 
 mod clients;
 mod mirror;
+mod same_offsets;
 mod schemas;
 mod shell;
 
@@ -124,7 +126,7 @@ impl Migration {
         Ok(odradek)
     }
 
-    /// Steps 3 and 4.
+    /// Steps 1 and 2 with MirrorMaker.
     fn copy(&self) -> Result<Mirror<'_>> {
         self.follow("kubectl create secret")?;
         let mirror = Mirror::start(&self.shell)?;
@@ -150,7 +152,7 @@ impl Migration {
         self.apply(mirror, "return.yaml")
     }
 
-    /// Step 5, to the cluster of this name.
+    /// Step 3 with MirrorMaker, to the cluster of this name.
     fn move_consumer(&self, consumer: Run, target: &str, settings: &str, number: u32) -> Result<(Stopped, Run)> {
         let describe = self.page.block(&format!("group describe billing --command-config {target}"))?.trim();
         let committed = || -> Result<i64> {
@@ -221,8 +223,12 @@ fn account(cluster: &str) -> String {
 }
 
 fn start_kafka() -> Result<(Broker, Migration)> {
+    start_kafka_with(&KAFKA_SETTINGS)
+}
+
+fn start_kafka_with(settings: &'static [(&str, &str)]) -> Result<(Broker, Migration)> {
     let security = TLS_AND_SCRAM.map(str::to_owned).into();
-    let options = StartOptions { has_small_jvm: true, security, settings: &KAFKA_SETTINGS, ..StartOptions::default() };
+    let options = StartOptions { has_small_jvm: true, security, settings, ..StartOptions::default() };
     let (shell, kafka) = (Shell::new()?, Broker::start_with(Flavor::ApacheKafka, options)?);
     std::fs::copy(kafka.apache_kafka_certificate(), shell.path("kafka-ca.crt"))?;
     let login = std::fs::read_to_string(kafka.client_properties())?;
@@ -281,7 +287,7 @@ fn clients_move_from_kafka_and_back_as_documented() -> Result<()> {
     let _odradek = migration.start_odradek()?;
     let mirror = migration.copy()?;
 
-    // Steps 5 and 6. The consumer keeps its password, the producer gets a new one.
+    // Steps 3 and 4 with MirrorMaker. The consumer keeps its password, the producer gets a new one.
     let billing = "users/billing/client.properties";
     ensure!(shell.read(billing)?.contains("password=\"billing-secret\""), "billing has a new password");
     let (first_consumer, consumer) = migration.move_consumer(consumer, "odradek", billing, 2)?;
@@ -315,13 +321,15 @@ fn clients_move_from_kafka_and_back_as_documented() -> Result<()> {
     })?;
     let consumers = [first_consumer, second_consumer, consumer.stop()?];
 
-    // Step 7.
+    // Step 5 with MirrorMaker.
     migration.follow("--cascade")?;
     mirror.stop()?;
     migration.follow("topic delete")?;
     let topics = shell.run("odradek topic list -o json --command-config odradek.properties | jq -r '.[].name'")?;
     ensure!(topics == "Audit_Log\nimports\nimports-archive\norders\n", "Odradek has the topics {topics}");
-    let is_elsewhere = |block: &&str| block.contains("convert strimzi") || schemas::is_about_schemas(block);
+    let is_elsewhere = |block: &&str| {
+        block.contains("convert strimzi") || schemas::is_about_schemas(block) || same_offsets::is_about_mirror(block)
+    };
     ensure!(page.unused().iter().all(is_elsewhere), "not run: {:#?}", page.unused());
 
     let (old, new) = (migration.orders("kafka")?, migration.orders("odradek")?);

@@ -41,6 +41,12 @@ impl Counts {
         Ok(())
     }
 
+    /// Sends further lines to a cluster that has a copy of the input.
+    pub(crate) fn move_to(&mut self, bootstrap: &str) -> Result<()> {
+        self.producer = RecordingProducer::new(bootstrap, &[])?;
+        Ok(())
+    }
+
     fn read(&self, output: &Topic, decode: Decode) -> Result<BTreeMap<String, i64>> {
         let mut counts = BTreeMap::new();
         output.read(Isolation::Committed, TIMEOUT, |message| {

@@ -34,6 +34,12 @@ impl WordCount {
         lines.try_for_each(|line| self.counts.send(&format!("a{} b{} c{}", line % 7, line % 101, line % 997)))
     }
 
+    /// Continues in a cluster that has a copy of the topics.
+    pub(crate) fn move_to(&mut self, bootstrap: &str) -> Result<()> {
+        bootstrap.clone_into(&mut self.output.bootstrap);
+        self.counts.move_to(bootstrap)
+    }
+
     pub(crate) fn check(&self, instances: &mut [Instance]) -> Result<()> {
         self.counts.check(&self.output, |value| Ok(i64::from_be_bytes(value.try_into()?)), instances)
     }

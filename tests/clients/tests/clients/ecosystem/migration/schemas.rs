@@ -8,7 +8,7 @@ use super::shell::wait;
 use super::{Migration, start_kafka};
 
 /// The record has a soft-deleted schema, whose id is not the first one.
-const CONTENT: &str = r#"
+pub(super) const CONTENT: &str = r#"
 for type in string int long; do echo "\"$type\"" >$type.avsc; done
 odradek schema register imports-key string.avsc
 odradek schema register imports-value int.avsc

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The code blocks of docs/guides/migrate.md, and a shell with the programs that they call.
+//! The code blocks of docs/guides/migrate.md and docs/guides/mirror-maker.md, and a shell with the programs that they call.
 
 use anyhow::{Context, Result, bail, ensure};
 use odradek_harness::{Process, checkout, eventually, program, programs, tools};
@@ -9,7 +9,10 @@ use std::path::PathBuf;
 use std::process::Command;
 use std::time::Duration;
 
-const PAGE: &str = include_str!("../../../../../../docs/guides/migrate.md");
+const PAGE: &str = concat!(
+    include_str!("../../../../../../docs/guides/migrate.md"),
+    include_str!("../../../../../../docs/guides/mirror-maker.md")
+);
 /// Timeout of each step.
 pub(super) const TIMEOUT: Duration = Duration::from_mins(5);
 
@@ -36,9 +39,7 @@ impl Page {
     /// The only block that contains `part`.
     pub(super) fn block(&self, part: &str) -> Result<&str> {
         let found: Vec<_> = self.0.iter().filter(|(text, _)| text.contains(part)).collect();
-        let [(text, is_used)] = found[..] else {
-            bail!("{} blocks of docs/guides/migrate.md contain {part:?}", found.len())
-        };
+        let [(text, is_used)] = found[..] else { bail!("{} blocks of the guides contain {part:?}", found.len()) };
         is_used.set(true);
         Ok(text)
     }
