@@ -24,6 +24,7 @@
 //! In runs with a [`QueueProfile`], the workers, the producer and the administrator of a queue replace most of these clients.
 //! In runs with a [`TieredProfile`], a few of the clients use tiered topics, and the object store has faults too.
 //! Runs with a [`BackupProfile`] do not recover from their faults: they lose the cluster or a topic, and restore it.
+//! In runs with a [`MirrorProfile`], the cluster copies the topics of a model of another cluster, and then takes them over.
 //!
 //! A broker whose metadata stops advancing must be fenced. Runs with [`Emphasis::Links`] begin with link faults only,
 //! and must recover while all links are slow (see `links`).
@@ -76,13 +77,14 @@ mod profile;
 mod record;
 mod run;
 mod scheduler;
+mod source;
 mod store;
 mod verifier;
 mod workload;
 mod world;
 
 pub use profile::{
-    BackupProfile, Emphasis, LocalRetention, PartialFault, Planted, Profile, QueueProfile, Refusals, RestoreTarget,
-    SpecialCommands, TieredProfile, TieredWorkload,
+    BackupProfile, Emphasis, LocalRetention, MirrorEnding, MirrorProfile, PartialFault, Planted, Profile, QueueProfile,
+    Refusals, RestoreTarget, ReusedTopic, SpecialCommands, TieredProfile, TieredWorkload,
 };
 pub use run::run;

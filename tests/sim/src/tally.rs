@@ -459,6 +459,62 @@ happenings! {
         /// A topic had no objects at its deletion, so it could not be restored.
         TopicNotKept,
     }
+    /// In the histories with a mirror.
+    MIRRORS {
+        /// The committed records of a replica were compared with the source's.
+        CopyChecked,
+        SyncPointChecked,
+        /// The application's results were looked for after a change of its copied offsets.
+        CopiedOffsetChecked,
+        /// A topic has ended its first copy.
+        TopicCaughtUp,
+        TopicPromoted,
+        TopicFailedOver,
+        /// A local producer's record was acknowledged in a topic that a mirror had taken.
+        WrittenAfterMirror,
+        /// A partition had only one history of the source at the end of the run.
+        SingleHistoryCopied,
+        LogStartFollowed,
+        SourceLeaderMoved,
+        SourceOutage,
+        SourceSessionUsed,
+        SourcePartitionAdded,
+        /// The source's cleaner has removed a whole batch of records.
+        SourceBatchRemoved,
+        SourceOffsetUnstable,
+    }
+    /// Required only in long runs of those histories.
+    MIRROR_RARE {
+        /// After the faults, the mirror had all records and offsets.
+        MirrorCaughtUp,
+        MirrorPaused,
+        MirrorDeleted,
+        /// An existing topic was empty, or its last batches were the source's.
+        CheckPassed,
+        ReuseRefused,
+        /// A topic was failed over after the faults, because it could not be promoted.
+        TopicStopped,
+        MirrorRestored,
+        /// A topic has passed its check after the restore of the cluster.
+        RestoredTopicContinued,
+        SourceConnectionLost,
+        SourceMarkerRemoved,
+        SourceElectedUncleanly,
+        SourceReportedDivergence,
+        SourceRestored,
+        SourceTopicRecreated,
+        SourcePermissionLost,
+        SourceResponseHostile,
+    }
+    /// The checks that were left out in those histories.
+    MIRROR_EXEMPTIONS {
+        /// The source had deleted or compacted the batch at which two of its histories meet here.
+        MixedHistoriesExcused,
+        /// The application's output was not certainly part of the sync point, or the source had lost records.
+        CopiedOffsetExcused,
+        /// A partition stayed without a leader, after faults beyond the budget.
+        CatchingUpExcused,
+    }
     /// In the simulation of the schema registry.
     REGISTRY {
         SchemaRegistered,

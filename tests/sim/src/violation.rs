@@ -317,6 +317,38 @@ pub enum ViolationKind {
     /// A restored cluster would allocate a producer id that the source has allocated.
     ProducerIdReused,
 
+    // === mirrors ===
+    /// A mirrored partition contains a record that the source's partition never had at that offset.
+    ForeignRecordCopied,
+    /// A mirror has continued after its source had lost or replaced copied records.
+    HistoriesMixed,
+    /// A mirrored partition that is not compacted lacks records between those that it has.
+    CopyHasGap,
+    /// A mirror has deleted records that the source still has, or has not waited for its delay.
+    CopyDeletedEarly,
+    /// With `read_committed`, a transaction has another outcome than at the source.
+    WrongOutcomeCopied,
+    /// A topic has become writable, or has accepted a record, without a promotion or a failover.
+    MirrorWritable,
+    /// A record was copied after the end of a mirror, or after a record of a local producer.
+    CopiedIntoWritableTopic,
+    /// A topic has passed its check, although it has records that the source lacks, or is restored without a check.
+    WrongTopicReused,
+    /// After the end of a mirror, a local producer is taken for the source's producer with the same id.
+    SourceProducerKept,
+    /// A record that the source had committed before the sync point is missing.
+    SyncPointTooLate,
+    /// A copied offset lies above input whose results are missing.
+    WorkSkipped,
+    /// A promoted topic lacks records of the source.
+    PromotionLostRecords,
+    /// After a promotion, a group has other offsets than at the source.
+    PromotionLostOffsets,
+    /// A mirror reports a failure of a source that has done nothing wrong.
+    FailureWithoutCause,
+    /// After the faults, a mirror neither catches up nor reports a failure, or its end is not completed.
+    MirrorStuck,
+
     // === the schema registry ===
     /// One id was given to two schemas.
     IdHasTwoSchemas,

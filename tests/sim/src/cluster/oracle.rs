@@ -17,6 +17,7 @@
 //! - `tiered`: the records in the bucket are complete and final, and the bucket manager deletes exactly the
 //!   unneeded objects.
 //! - `backup`: a backup is a prefix of the committed records, and a restore reaches the recovery point.
+//! - `mirror`: a mirrored partition contains one history of the source, and nothing else until the mirror ends.
 //! - `security`: acknowledged changes to ACLs, credentials and quotas are never lost.
 //! - `transactions`: clients with `read_committed` see committed transactions in full, and see no other transactions.
 //! - `progress`: transactions neither fail nor stall without a cause.
@@ -30,6 +31,7 @@ pub(super) mod backup;
 mod fetches;
 mod groups;
 mod metadata;
+pub(super) mod mirror;
 mod progress;
 mod proposals;
 pub(super) mod queue;

@@ -2,6 +2,7 @@
 //! The settings of a run: the number of brokers, the faults to inject, and the bug to plant, if any.
 
 mod backup;
+mod mirror;
 mod queue;
 mod tiered;
 
@@ -9,6 +10,7 @@ use odradek_coordinator::PlantedBug as CoordinatorBug;
 use odradek_groups::PlantedBug as GroupBug;
 use odradek_log::PlantedBug as LogBug;
 use odradek_metadata::PlantedBug as ControllerBug;
+use odradek_mirroring::PlantedBug as MirrorBug;
 use odradek_model::{ProducerEpoch, Timestamp};
 use odradek_partition::PlantedBug as PartitionBug;
 use odradek_quorum::quorum::PlantedBug as QuorumBug;
@@ -20,6 +22,7 @@ use odradek_tiering::PlantedBug as TieringBug;
 use odradek_transactions::PlantedBug as TransactionBug;
 
 pub use self::backup::{BackupProfile, RestoreTarget};
+pub use self::mirror::{MirrorEnding, MirrorProfile, ReusedTopic};
 pub use self::queue::QueueProfile;
 pub use self::tiered::{LocalRetention, PartialFault, TieredProfile, TieredWorkload};
 use crate::Random;
@@ -60,6 +63,8 @@ pub enum Planted {
     Server(ServerBug),
     /// In the uploads and the bucket manager of tiered storage.
     Tiering(TieringBug),
+    /// In the leaders and the planner of a mirror.
+    Mirror(MirrorBug),
 }
 
 /// The faults that are most frequent. Each profile but [`Self::Faultless`] has all the others too.
@@ -251,6 +256,8 @@ pub struct Profile {
     pub tiered: Option<TieredProfile>,
     /// Backups and restores, which need [`Self::tiered`].
     pub backup: Option<BackupProfile>,
+    /// The mirror and its source, if the run has one.
+    pub mirror: Option<MirrorProfile>,
     /// The planted bug.
     pub planted: Option<Planted>,
 }
@@ -341,6 +348,7 @@ impl Profile {
             queue: None,
             tiered: None,
             backup: None,
+            mirror: None,
             planted: None,
         };
         // To move all replicas away takes a dozen commands.

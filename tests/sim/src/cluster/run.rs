@@ -13,7 +13,8 @@ use super::folder::log_folder;
 use super::oracle::{Entry, entries, entries_on_disk};
 use super::process::Process;
 use super::profile::{
-    DELETE_RETENTION, Emphasis, Planted, Profile, QueueProfile, RETENTION, RETENTION_BYTES, TieredProfile,
+    DELETE_RETENTION, Emphasis, MirrorProfile, Planted, Profile, QueueProfile, RETENTION, RETENTION_BYTES,
+    TieredProfile,
 };
 use super::scheduler::Timers;
 use super::workload::{
@@ -52,6 +53,7 @@ pub fn run(seed: u64, profile: &Profile, has_trace: bool) -> Outcome {
         Some(Planted::ShareState(bug)) => Switch::everywhere(bug, history),
         Some(Planted::Server(bug)) => Switch::everywhere(bug, history),
         Some(Planted::Tiering(bug)) => Switch::everywhere(bug, history),
+        Some(Planted::Mirror(bug)) => Switch::everywhere(bug, history),
         Some(Planted::Log(bug)) => Switch::everywhere(bug, history),
         Some(Planted::Replication(bug)) => Switch::everywhere(bug, history),
     }
@@ -62,7 +64,7 @@ fn run_history(seed: u64, profile: &Profile, has_trace: bool) -> Outcome {
     let runtime = timers.handle();
     let _context = runtime.enter();
     let mut world = World::new(seed, profile, has_trace, timers);
-    if profile.tiered.is_none() {
+    if profile.tiered.is_none() && profile.mirror.is_none() {
         world.run_phases();
     } else if let Err(panic) = catch_unwind(AssertUnwindSafe(|| world.run_phases())) {
         // As a violation, the panic comes with the trace that has led to it.
@@ -80,6 +82,9 @@ fn run_history(seed: u64, profile: &Profile, has_trace: bool) -> Outcome {
 impl World {
     fn run_phases(&mut self) {
         self.create_cluster();
+        if let Some((mirror, backup)) = self.profile.mirror.zip(self.profile.backup) {
+            return self.restore_mirror(mirror, backup);
+        }
         if let Some(backup) = self.profile.backup {
             let outcome = self.run_disasters(backup);
             return self.sim.check(outcome);
@@ -91,7 +96,15 @@ impl World {
         self.administrator().stop();
         self.end_faults();
         self.outlast_lost_objects();
+        self.stop_mirror_writes();
         self.recover();
+        if let Some(mirror) = self.profile.mirror {
+            self.end_mirror(mirror);
+            // The time for a recovery counts from here.
+            self.sim.faults_end = self.sim.now;
+            self.recover();
+            self.check_mirrored_replicas();
+        }
         if self.profile.queue.is_some() {
             self.drain_queue(self.may_have_open_transactions());
         }
@@ -129,6 +142,9 @@ impl World {
         }
         if let Some(queue) = self.profile.queue {
             return self.add_queue_clients(queue);
+        }
+        if let Some(mirror) = self.profile.mirror {
+            return self.begin_mirror(mirror);
         }
         if self.profile.tiered.is_some() {
             return self.add_tiered_clients(deletable);
@@ -243,7 +259,8 @@ impl World {
     fn with_tiered_topics(&self, mut plan: Plan) -> Plan {
         let Some(tiered) = self.profile.tiered else { return plan };
         let has_backup = self.profile.backup.is_some();
-        let has_groups = self.profile.transactions || self.profile.queue.is_some() || has_backup;
+        let has_groups =
+            self.profile.transactions || self.profile.queue.is_some() || self.profile.mirror.is_some() || has_backup;
         plan.topics.retain(|(name, ..)| has_groups || name != OFFSETS_TOPIC);
         for (name, _, settings) in &mut plan.topics {
             match name.as_str() {
@@ -251,7 +268,9 @@ impl World {
                 TieredProfile::OTHER_TOPIC if tiered.lasting_fault.is_some() => {
                     settings.extend(tiered.topic_settings(true));
                 }
-                TRANSACTIONAL | queue::JOBS | STREAM_REPARTITION if tiered.starts_tiered => {
+                TRANSACTIONAL | queue::JOBS | STREAM_REPARTITION | MirrorProfile::INPUT | MirrorProfile::OUTPUT
+                    if tiered.starts_tiered =>
+                {
                     settings.extend(tiered.topic_settings(true));
                 }
                 _ => {}
@@ -308,9 +327,14 @@ impl World {
         let has_stream = profile.backup.is_some_and(|backup| backup.processor_pauses.is_some());
         let of_stream = STREAM_TOPICS.into_iter().filter(|_| has_stream);
         let of_stream = of_stream.map(|topic| (topic.to_owned(), profile.replicas as i16, durability(true)));
+        let of_mirror = profile
+            .mirror
+            .iter()
+            .flat_map(|mirror| mirror.existing_topics(profile.tiered.is_some_and(|tiered| tiered.starts_tiered)));
+        let of_mirror = of_mirror.map(|topic| (topic.to_owned(), profile.replicas as i16, durability(true)));
         let topics = topics.chain(sole).chain([journal(OFFSETS_TOPIC)]).chain(transactions);
         Plan {
-            topics: topics.chain(of_queue).chain(of_stream).collect(),
+            topics: topics.chain(of_queue).chain(of_stream).chain(of_mirror).collect(),
             temporary_settings: Vec::new(),
             // A stalled partition needs a healthy one with the same leader.
             partitions: if profile.stalls { 4 } else { 2 },
@@ -346,7 +370,7 @@ impl World {
                     Client::OffsetReader(reader) => reader.is_active = false,
                     Client::Deleter(deleter) => deleter.is_active = false,
                     Client::GroupMember(client) => client.member.end_faults(),
-                    Client::Administrator(_) | Client::Queue(_) | Client::Processor(_) => {}
+                    Client::Administrator(_) | Client::Queue(_) | Client::Processor(_) | Client::Mirror(_) => {}
                 }
             }
             if waited <= SCRUBBING_MS && self.has_unrepaired_log() {
@@ -497,7 +521,8 @@ impl World {
                 | Client::Deleter(_)
                 | Client::Administrator(_)
                 | Client::Queue(_)
-                | Client::Processor(_) => None,
+                | Client::Processor(_)
+                | Client::Mirror(_) => None,
             };
             if let Some(key) = waits_for {
                 let what = match client {
@@ -565,7 +590,7 @@ impl World {
             Some(Client::Transactional(_)) => is_fenced,
             _ => false,
         };
-        for key in self.oracle.records.keys().collect::<Vec<_>>() {
+        for key in self.oracle.records.keys().filter(|key| !self.is_of_mirror(*key)).collect::<Vec<_>>() {
             let Some((topic, partition)) = image.topic_by_id(key.topic).zip(image.partition(key)) else {
                 if !self.oracle.records.may_be_deleted(key.topic) {
                     self.sim.violate(

@@ -9,6 +9,7 @@ mod deleter;
 mod group_member;
 mod habits;
 mod membership;
+mod mirror;
 mod offset_reader;
 mod pipeline;
 mod processor;
@@ -31,6 +32,7 @@ pub(super) use self::consumer::Consumer;
 pub(super) use self::deleter::Deleter;
 pub(super) use self::group_member::GroupMember;
 pub(super) use self::habits::{Habits, producer_software};
+pub(super) use self::mirror::{MirrorClient, MirrorEvent};
 pub(super) use self::offset_reader::{OFFSET_TOPIC, OffsetReader, group_of};
 pub(super) use self::processor::{
     PROCESSORS, Processor, STREAM_INPUT, STREAM_OUTPUT, STREAM_REPARTITION, STREAM_TOPICS, origin_of,
@@ -40,6 +42,7 @@ use self::queue::QueueClient;
 pub(super) use self::read_committed::visible_records;
 pub(super) use self::transactions::{TIMEOUT_MS as TRANSACTION_TIMEOUT_MS, TRANSACTIONAL, TransactionalProducer};
 use super::message::{CallId, PartitionMetadata, Request, Response};
+use super::profile::MirrorProfile;
 use crate::Random;
 use crate::groups::MemberEvent;
 
@@ -252,7 +255,7 @@ struct ClientMetadata {
     pending: Option<CallId>,
     requested_at: u64,
     is_stale: bool,
-    /// Whether it includes the journals of coordinators and the topics of the stream, which producers and consumers ignore.
+    /// Whether it includes the journals of coordinators and the topics of the stream and the mirror, which the usual clients ignore.
     has_journals: bool,
     /// The leaders in the last response.
     last_leaders: BTreeMap<TopicIdPartition, Option<BrokerId>>,
@@ -316,7 +319,8 @@ impl ClientMetadata {
             self.last_leaders = partitions.iter().map(|partition| (partition.key, partition.leader)).collect();
             let is_included = |partition: &PartitionMetadata| {
                 let topic = partition.topic.as_str();
-                self.has_journals || !(MANAGED_TOPICS.contains(&topic) || STREAM_TOPICS.contains(&topic))
+                let is_special = MANAGED_TOPICS.contains(&topic) || STREAM_TOPICS.contains(&topic);
+                self.has_journals || !(is_special || topic.starts_with(MirrorProfile::PREFIX))
             };
             let partitions = partitions.into_iter().filter(is_included).map(|partition| (partition.key, partition));
             let partitions: BTreeMap<_, _> = partitions.collect();
@@ -359,6 +363,7 @@ pub(super) enum Client {
     Administrator(Box<Administrator>),
     Queue(Box<QueueClient>),
     Processor(Box<Processor>),
+    Mirror(Box<MirrorClient>),
 }
 
 impl Client {
@@ -374,6 +379,7 @@ impl Client {
             Self::Administrator(administrator) => administrator.wake(now, brokers),
             Self::Queue(client) => client.wake(now, brokers),
             Self::Processor(processor) => processor.wake(now, brokers),
+            Self::Mirror(client) => client.wake(now, brokers),
         }
     }
 
@@ -395,6 +401,7 @@ impl Client {
             Self::Administrator(administrator) => administrator.handle_response(call, response),
             Self::Queue(client) => client.complete(now, call, Some(response)),
             Self::Processor(processor) => processor.handle_response(now, call, response),
+            Self::Mirror(client) => client.complete(call, Some(response)),
         }
     }
 
@@ -405,6 +412,7 @@ impl Client {
             Self::Committer(committer) => committer.handle_failure(now, call),
             Self::Deleter(deleter) => deleter.handle_failure(call),
             Self::Queue(client) => client.complete(now, call, None),
+            Self::Mirror(client) => client.complete(call, None),
             Self::GroupMember(member) => member.handle_failure(now, call),
             Self::Transactional(producer) => producer.handle_failure(now, call),
             Self::Processor(processor) => {

@@ -13,6 +13,7 @@ mod eligible;
 mod group_members;
 mod last_known_isr;
 mod metadata_lag;
+mod mirror;
 mod planned_changes;
 mod queue;
 mod removals;
@@ -86,6 +87,7 @@ pub(super) enum Event {
     CallFails(CallId),
     WakeClient(usize),
     WatchMetadata,
+    WatchMirror,
     WatchQueue,
     WatchTieredReplicas,
     Fault(Fault),
@@ -124,6 +126,7 @@ pub(super) struct World {
     queue: queue::QueueRun,
     pub(super) tiered: TieredRun,
     pub(super) backup: BackupRun,
+    mirror: mirror::MirrorRun,
     ended_processes: EndedProcesses,
     deleted_records: DeletedRecords,
     calls: BTreeMap<CallId, Calling>,
@@ -163,6 +166,7 @@ impl World {
             queue: queue::QueueRun::default(),
             tiered: TieredRun::new(seed),
             backup: BackupRun::default(),
+            mirror: mirror::MirrorRun::new(seed, profile, has_trace),
             ended_processes: EndedProcesses::default(),
             deleted_records: DeletedRecords::default(),
             calls: BTreeMap::new(),
@@ -230,6 +234,7 @@ impl World {
             store: machine.store.clone(),
             cluster_id,
             restore,
+            mirrors: self.mirror.options(),
         };
         match Process::start(&identity, &self.profile, &machine.disk, self.sim.now) {
             Ok(started) => {
@@ -312,6 +317,7 @@ impl World {
                 SimulationEvent::Own(Event::WatchQueue | Event::WatchTieredReplicas)
                     if self.backup.has_had_disaster => {}
                 SimulationEvent::Own(Event::WatchMetadata) => self.watch_metadata(),
+                SimulationEvent::Own(Event::WatchMirror) => self.watch_mirror(),
                 SimulationEvent::Own(Event::WatchQueue) => self.watch_queue(),
                 SimulationEvent::Own(Event::WatchTieredReplicas) => self.watch_tiered_replicas(),
                 SimulationEvent::Own(Event::Fault(fault)) => self.apply_fault(fault),
@@ -453,6 +459,7 @@ impl World {
                 self.check_recoveries(&before);
                 self.check_changed_partitions(&before);
                 self.trace_changes(&before);
+                self.check_mirror_changes(&before);
                 self.note_topics();
                 self.update_member_topics();
             }
@@ -475,6 +482,7 @@ impl World {
         {
             let before = std::mem::replace(&mut self.newest_image, Arc::clone(image));
             self.trace_changes(&before);
+            self.check_mirror_changes(&before);
         }
     }
 

@@ -9,6 +9,7 @@ mod exemptions;
 mod group_speed;
 mod groups;
 mod histories;
+mod mirrors;
 mod model;
 mod queues;
 mod quorum;

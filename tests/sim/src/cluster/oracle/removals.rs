@@ -251,7 +251,8 @@ impl Removals {
         let mut removed = Removed::default();
         self.kept.remove(&replica);
         for offset in self.expired.remove(&replica).unwrap_or_default() {
-            if log.items.contains_key(&offset) {
+            // The header of a transaction's batch may remain at the offset of its tombstone.
+            if log.items.get(&offset).is_some_and(|item| item.kind != Kind::Header) {
                 removed.kept += 1;
                 self.kept.entry(replica).or_insert(offset);
             } else if self.partitions.get(&key).is_some_and(|history| history.records.contains_key(&offset)) {

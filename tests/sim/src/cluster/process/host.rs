@@ -9,6 +9,7 @@ use odradek_assembly::metadata_node::{LeaseCallback, LeaseClient};
 use odradek_disk::SimulatedDisk;
 use odradek_groups::{GroupDefault, GroupSettings};
 use odradek_log::CleanerOptions;
+use odradek_mirroring_tasks::MirrorOptions;
 use odradek_model::{BrokerId, ClusterId, MonotonicTime, ProbeOutcome, Timestamp, TopicSettings, Voter};
 use odradek_peers::controller::QuorumNetwork;
 use odradek_peers::{PeerLane, PeerTransport, ResponseFrame};
@@ -45,7 +46,7 @@ const OFFSET_MAP_BYTES: (usize, usize) = (300, 64 << 10);
 
 type Callback<T> = Box<dyn FnOnce(T) + Send>;
 
-#[derive(Clone, Debug)]
+#[derive(Clone)]
 pub(in crate::cluster) struct Identity {
     pub(in crate::cluster) id: BrokerId,
     pub(in crate::cluster) voter: Voter,
@@ -61,6 +62,7 @@ pub(in crate::cluster) struct Identity {
     pub(in crate::cluster) store: StoreClient,
     pub(in crate::cluster) cluster_id: ClusterId,
     pub(in crate::cluster) restore: Option<RestoreSource>,
+    pub(in crate::cluster) mirrors: Option<MirrorOptions>,
 }
 
 impl Identity {

@@ -13,10 +13,10 @@ use odradek_platform::simulation::Simulator as _;
 use odradek_quorum::quorum::{MemberStatus, VoterSets};
 use odradek_records::Batches;
 use odradek_replication::jobs::CompactionProgress;
+use odradek_replication_tasks::TieredFacts;
 use odradek_replication_tasks::events::ReplicaEvent;
-use odradek_replication_tasks::{ReplicaManager, TieredFacts};
+use odradek_server::broker::Broker;
 use odradek_share_state::{ShareKey, Writer};
-use odradek_tiering_tasks::Tiering;
 
 use super::{Node, Output, Process};
 use crate::cluster::message::FetchedPartitions;
@@ -165,9 +165,9 @@ impl Process {
         self.inspect(key, |partition| (partition.log_end_offset(), partition.high_watermark()))
     }
 
-    /// Reports the stalled tasks and the damaged replicas that `odradek health` would show.
-    pub(in crate::cluster) fn replica_manager(&self) -> &ReplicaManager {
-        &self.broker.replica_manager
+    /// For the reports that `odradek health` and `odradek mirror describe` would show.
+    pub(in crate::cluster) fn broker(&self) -> &Broker {
+        &self.broker
     }
 
     pub(in crate::cluster) fn log_start(&self, key: TopicIdPartition) -> Option<Offset> {
@@ -180,10 +180,6 @@ impl Process {
 
     pub(in crate::cluster) fn tiered_facts(&self, key: TopicIdPartition) -> Option<TieredFacts> {
         self.broker.replicas.replica(key)?.tiered_facts()
-    }
-
-    pub(in crate::cluster) fn tiering(&self) -> Option<&Tiering> {
-        self.broker.tiering.as_deref()
     }
 
     /// The producers for which a replica has state. `None` while a job has its log.

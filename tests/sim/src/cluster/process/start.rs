@@ -115,6 +115,7 @@ fn new_broker(host: &Arc<Host>, identity: &Identity, handle: ControllerHandle, f
         health: Arc::default(),
         failure: Arc::default(),
         loggers: Arc::default(),
+        mirrors: identity.mirrors.clone(),
         tiering: host.profile.tiered.map(|_| TieringOptions {
             store: Arc::new(identity.store.clone()),
             url: None,

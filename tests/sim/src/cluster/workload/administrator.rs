@@ -13,7 +13,7 @@ use uuid::Uuid;
 
 use super::{ClientMetadata, ClientOutput, Observation, security};
 use crate::cluster::message::{CallId, PartitionMetadata, Request, Response};
-use crate::cluster::profile::SpecialCommands;
+use crate::cluster::profile::{MirrorProfile, SpecialCommands};
 
 /// The prefix of topics that are created and deleted during the run.
 const TEMPORARY: &str = "temporary";
@@ -284,8 +284,8 @@ impl Administrator {
                     outputs,
                 );
             }
-            // The journal of a group or a transactional id depends on the number of partitions.
-            3 if partitions < 4 && !MANAGED_TOPICS.contains(&&*topic) => {
+            // The journal of a group or a transactional id depends on the number of partitions, and so does a mirror's check.
+            3 if partitions < 4 && !MANAGED_TOPICS.contains(&&*topic) && !topic.starts_with(MirrorProfile::PREFIX) => {
                 let more = NewPartitions { topic, count: partitions as i32 + 1, assignments: None };
                 let placement_seed = self.metadata.random.number();
                 let command = CreatePartitions { topics: vec![more], validate_only: false, placement_seed };

@@ -13,6 +13,7 @@ use super::queue::DEAD_LETTERS;
 use super::read_committed::visible_records;
 use super::{ClientMetadata, ClientOutput, Observation, TRANSACTIONAL};
 use crate::cluster::message::{CallId, ClientError, ConsumerFetch, Request, Response};
+use crate::cluster::profile::MirrorProfile;
 
 /// How long it fetches from a preferred read replica before it returns to the leader (`metadata.max.age.ms`).
 const PREFERRED_REPLICA_MS: u64 = 2_000;
@@ -70,6 +71,7 @@ impl Consumer {
     pub(in crate::cluster) fn reads(&self, topic: &str) -> bool {
         !MANAGED_TOPICS.contains(&topic)
             && topic != DEAD_LETTERS
+            && !topic.starts_with(MirrorProfile::PREFIX)
             && (self.isolation == Isolation::ReadUncommitted || topic == TRANSACTIONAL)
     }
 

@@ -123,6 +123,9 @@ impl World {
         if self.profile.backup.is_none() {
             return;
         }
+        if self.profile.mirror.is_some() {
+            return self.follow_restore();
+        }
         if matches!(observation, ProcessObservation::Store(_)) {
             let settled_ms = self.wall_ms() - TieredProfile::DELETE_DELAY_MS as i64;
             self.backup.history.snapshots.note_arrivals(&self.tiered.bucket, settled_ms);

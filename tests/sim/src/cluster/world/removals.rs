@@ -88,6 +88,8 @@ impl World {
             let topic = image.topic_by_id(key.topic).map_or("", |topic| topic.name.as_str());
             if MANAGED_TOPICS.contains(&topic)
                 || self.oracle.records.may_have_lost(key)
+                // The source's transactions may be open.
+                || image.topic_by_id(key.topic).is_some_and(|topic| topic.is_mirrored())
                 || topic == TRANSACTIONAL && may_have_open_transactions
             {
                 continue;

@@ -45,7 +45,8 @@ impl World {
         for (id, machine) in self.machines.iter().enumerate() {
             let process = machine.process.as_ref().filter(|process| process.is_serving() && self.sim.is_responsive(id));
             let Some(process) = process else { continue };
-            let (broker, image, stalls) = (BrokerId(id as i32), process.image(), process.replica_manager().stalls());
+            let (broker, image, stalls) =
+                (BrokerId(id as i32), process.image(), process.broker().replica_manager.stalls());
             for (key, _, partition) in image.partitions_on(broker) {
                 let is_lagging = partition.leader.is_some() && !partition.isr.contains(&broker);
                 let sample = ReplicaSample {

@@ -257,7 +257,8 @@ impl World {
             self.oracle.records.log_start_raised(key, state.log_start.0, (None, None))?;
         }
         self.sim.tally.add(Happening::RecordUploaded, added.len() as u64);
-        for entry in added.into_iter().filter(|entry| entry.offset >= complete_from) {
+        let is_of_mirror = self.is_of_mirror(key);
+        for entry in added.into_iter().filter(|entry| entry.offset >= complete_from && !is_of_mirror) {
             self.oracle.records.uploaded(key, entry)?;
         }
         let enters = |phase: BucketPhase| state.phase == phase && earlier.is_some_and(|earlier| earlier.phase != phase);

@@ -56,13 +56,34 @@ impl World {
         self.delete_and_restore_topic(pause_ms)
     }
 
+    /// Lets the cluster work under faults, and begins its restore on new machines. The caller provides the clients and the checks.
+    pub(in crate::cluster::world) fn destroy_cluster(&mut self, target: RestoreTarget) -> Result<(), Violation> {
+        let stuck = || Violation::new(ViolationKind::RecoveryPointStuck, "there is no recovery point".to_owned());
+        self.retry(|world| (world.backup.history.reported_point_ms > 0).then_some(()).ok_or_else(stuck))?;
+        self.begin_faults();
+        self.administrator().is_active = true;
+        self.advance(self.profile.faults_ms - BEFORE_END_MS)?;
+        (self.backup.has_had_disaster, self.backup.requested) = (true, self.choose_moment(target));
+        self.replace_cluster();
+        Ok(())
+    }
+
     /// The partitions of the topics that exist for the whole run.
     fn permanent_partitions(&self) -> Vec<TopicIdPartition> {
         self.partitions_of(&[TieredProfile::TOPIC, "topic-1", TRANSACTIONAL, JOBS])
     }
 
     fn describe_backup_status(&self) -> String {
-        format!("{:?}", self.controller().and_then(|id| self.machines[id].process.as_ref()?.tiering()?.backup_status()))
+        format!(
+            "{:?}",
+            self.controller().and_then(|id| self.machines[id]
+                .process
+                .as_ref()?
+                .broker()
+                .tiering
+                .as_deref()?
+                .backup_status())
+        )
     }
 
     /// Waits until the backup contains everything that has happened so far.
@@ -206,7 +227,7 @@ impl World {
     }
 
     /// Waits for the end of the restore that has begun, and ends the faults.
-    fn await_restore(&mut self) -> Result<(), Violation> {
+    pub(in crate::cluster::world) fn await_restore(&mut self) -> Result<(), Violation> {
         let has_ended = |world: &Self| matches!(world.backup.stage, Some(RestoreStage::Done | RestoreStage::Failed));
         let failure = |world: &Self| {
             let (cluster, topic) = (world.newest_image.cluster_restore(), world.newest_image.topic_restore());

@@ -118,7 +118,10 @@ impl World {
     /// Runs the cluster for a while, and notes the recovery points that controllers report then.
     pub(super) fn advance(&mut self, duration_ms: u64) -> Result<(), Violation> {
         self.run_until(self.sim.now + duration_ms);
-        let statuses = self.machines.iter().filter_map(|machine| machine.process.as_ref()?.tiering()?.backup_status());
+        let statuses = self
+            .machines
+            .iter()
+            .filter_map(|machine| machine.process.as_ref()?.broker().tiering.as_deref()?.backup_status());
         let (point_ms, history) =
             (statuses.filter_map(|status| status.recovery_point_ms).max(), &mut self.backup.history);
         if let Some(point_ms) = point_ms.filter(|point_ms| *point_ms > history.reported_point_ms && !history.is_paused)

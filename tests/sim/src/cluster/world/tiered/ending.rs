@@ -154,7 +154,8 @@ impl World {
     /// Checks that each replica knows the producers of the batches in the bucket. As the leader, a replica without them would
     /// append a retried batch again, but few histories have a retry at that moment.
     fn check_producers(&self, tally: &mut Tally) -> Result<(), Violation> {
-        for (id, key, _) in self.tiered_replicas() {
+        // A mirrored partition forgets the source's producers.
+        for (id, key, _) in self.tiered_replicas().into_iter().filter(|(_, key, _)| !self.is_of_mirror(*key)) {
             // A replica may have started at a higher log start than the committed one, or have copied a compacted log.
             let from = self.gapless_from(key);
             let headers = self.oracle.tiered.partitions[&key].batches().map(|batch| batch.header);

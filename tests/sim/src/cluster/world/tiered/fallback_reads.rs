@@ -35,7 +35,7 @@ impl World {
         if self.tiered.lost.objects.is_empty() {
             return;
         }
-        let brokers = self.machines.iter().filter_map(|machine| machine.process.as_ref()?.tiering());
+        let brokers = self.machines.iter().filter_map(|machine| machine.process.as_ref()?.broker().tiering.as_deref());
         let problems: Vec<_> = brokers.flat_map(|tiering| tiering.status().problems).collect();
         for (finding, full_key) in problems.iter().filter_map(|problem| problem.split_once(ADVICE)) {
             let ParsedKey::Substitute(key, above) = parse_full_key(full_key) else { continue };

@@ -213,8 +213,10 @@ impl World {
         message: &str,
     ) -> Result<(), Violation> {
         let Some(process) = self.machines[id].process.as_ref() else { return Ok(()) };
-        let (problems, stalls) =
-            (process.tiering().map(|tiering| tiering.status().problems), process.replica_manager().stalls());
+        let (problems, stalls) = (
+            process.broker().tiering.as_deref().map(|tiering| tiering.status().problems),
+            process.broker().replica_manager.stalls(),
+        );
         let is_reported = problems.iter().flatten().any(|problem| problem.contains(message))
             && task.is_none_or(|task| {
                 stalls.iter().any(|stall| (stall.key, stall.task) == task && stall.description.contains(message))
@@ -249,7 +251,7 @@ impl World {
     /// Checks that no broker still reports a task of tiered storage, once the store works and the work is done.
     pub(super) fn check_stalls_ended(&self) -> Result<(), Violation> {
         let processes = self.machines.iter().filter_map(|machine| machine.process.as_ref());
-        let mut stalls = processes.flat_map(|process| process.replica_manager().stalls());
+        let mut stalls = processes.flat_map(|process| process.broker().replica_manager.stalls());
         match stalls.find(|stall| stall.task.uses_bucket() && self.leader_id(stall.key).is_some()) {
             Some(stall) => Err(Violation::new(ViolationKind::FalseStall, format!("a broker still reports {stall:?}"))),
             None => Ok(()),

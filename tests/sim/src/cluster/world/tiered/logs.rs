@@ -32,7 +32,12 @@ impl World {
 
     /// The offset from which each offset of a tiered partition must have a record.
     pub(super) fn gapless_from(&self, key: TopicIdPartition) -> Offset {
-        if self.oracle.records.is_compacted(key) { Offset::MAX } else { self.complete_from(key) }
+        if self.oracle.records.is_compacted(key) {
+            return Offset::MAX;
+        }
+        // A mirror skips the offsets that its source has deleted, and only then raises its log start.
+        let skipped = if self.is_of_mirror(key) { self.oracle.records.highest_log_start(key) } else { 0 };
+        self.complete_from(key).max(skipped)
     }
 
     pub(super) fn uploaded_batches(&self, key: TopicIdPartition) -> Vec<u8> {

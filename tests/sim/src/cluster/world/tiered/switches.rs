@@ -176,7 +176,7 @@ impl World {
     pub(super) fn give_up_damaged_records(&mut self, key: TopicIdPartition) {
         let Some(leader) = self.leader_id(key).filter(|_| self.switched_end(key) > 0) else { return };
         let Some(process) = &self.machines[leader].process else { return };
-        let report = process.replica_manager().damaged_replicas().into_iter().find(|replica| {
+        let report = process.broker().replica_manager.damaged_replicas().into_iter().find(|replica| {
             replica.state == RepairState::NoIntactCopy
                 && replica.topic.as_str() == self.topic_name(key)
                 && replica.partition == key.partition

@@ -1,0 +1,277 @@
+// SPDX-License-Identifier: Apache-2.0
+//! Checks a mirror while it runs: the changes of its topics' states, the leaders' logs, its description, and the copied offsets.
+
+use std::sync::Arc;
+
+use odradek_metadata::{Image, MirrorCheck, MirrorEnd, MirrorState, TopicImage};
+use odradek_model::{BrokerId, Offset, TopicIdPartition};
+use odradek_partition::Partition;
+use odradek_wire::messages::{MirrorDescription, MirrorProblem};
+
+use super::NAME;
+use crate::cluster::oracle::mirror::{CopyChecker, LocalLog, is_promised};
+use crate::cluster::process::Process;
+use crate::cluster::profile::{MirrorProfile, ReusedTopic};
+use crate::cluster::source::{Source, WrittenBatch};
+use crate::cluster::world::World;
+use crate::{Happening, Violation, ViolationKind};
+
+impl World {
+    /// Checks the states in a new image, and tells the checkers which leader epochs are read-only.
+    pub(in crate::cluster::world) fn check_mirror_changes(&mut self, before: &Image) {
+        let image = Arc::clone(&self.newest_image);
+        for topic in image.topics() {
+            let earlier = before.topic_by_id(topic.id).and_then(|earlier| Some(earlier.mirror.as_ref()?.state));
+            let state = topic.mirror.as_ref().map(|mirrored| mirrored.state);
+            if state != earlier {
+                self.sim.trace(|| format!("  mirror: {} ({}) is {state:?}", topic.name, topic.id));
+                self.check_state_change(topic, earlier, state);
+            }
+            let Some(mirrored) = &topic.mirror else { continue };
+            for (index, partition) in (0..).zip(&topic.partitions) {
+                let source_key = TopicIdPartition { topic: mirrored.source_topic_id, partition: index };
+                // The administrator may have added partitions after the end.
+                if self.mirror.source().lock().logs.contains_key(&source_key) {
+                    let key = TopicIdPartition { topic: topic.id, partition: index };
+                    let checker = self.mirror.checkers.entry(key).or_insert_with(|| CopyChecker::new(source_key));
+                    checker.note_epoch(partition.leader_epoch, mirrored.state.is_read_only());
+                    checker.was_promoting |= mirrored.state == MirrorState::Promoting;
+                }
+            }
+        }
+        if !self.is_output_covered(&image) {
+            self.mirror.output_covered_since = None;
+        }
+    }
+
+    fn check_state_change(&mut self, topic: &TopicImage, earlier: Option<MirrorState>, state: Option<MirrorState>) {
+        let (name, intentions) = (topic.name.as_str(), &self.mirror.intentions);
+        let must_fail = name == MirrorProfile::REUSED
+            && self.profile.mirror.is_some_and(|mirror| mirror.reused == Some(ReusedTopic::Written));
+        let may_have_lost = self.partitions_of(&[name]).into_iter().any(|key| self.is_beyond_budget(key));
+        let may_be_failed_over = intentions.may_be_failed_over.contains(name);
+        // The deletion of a mirror gives a topic in its first check back to its producers.
+        let has_mirror =
+            topic.mirror.as_ref().is_some_and(|mirrored| self.newest_image.mirror_by_id(mirrored.mirror_id).is_some());
+        let is_given_back =
+            !has_mirror && state == Some(MirrorState::Refused) && earlier.is_none_or(MirrorState::is_first_check);
+        let (happening, is_allowed, kind) = match state {
+            // Only a check finds the markers that a restore has written, and the records of a forgotten promotion.
+            Some(MirrorState::Copying | MirrorState::Mirroring)
+                if earlier.is_none() && self.mirror.checkers.keys().any(|key| key.topic == topic.id) =>
+            {
+                return self.sim.violate(
+                    ViolationKind::WrongTopicReused,
+                    format!("{name} is restored as {state:?}, without a check"),
+                );
+            }
+            Some(MirrorState::Copying) if earlier == Some(MirrorState::Checking(MirrorCheck::Restored)) => {
+                return self.sim.tally.note(Happening::RestoredTopicContinued);
+            }
+            Some(MirrorState::Ended(MirrorEnd::Promoted)) => {
+                (Happening::TopicPromoted, intentions.may_be_promoted.contains(name), ViolationKind::MirrorWritable)
+            }
+            Some(MirrorState::Ended(MirrorEnd::FailedOver)) => {
+                (Happening::TopicFailedOver, may_be_failed_over, ViolationKind::MirrorWritable)
+            }
+            Some(MirrorState::Refused) | None => (
+                Happening::ReuseRefused,
+                must_fail || may_be_failed_over || is_given_back,
+                ViolationKind::MirrorWritable,
+            ),
+            Some(MirrorState::Copying) if matches!(earlier, Some(MirrorState::Checking(_))) => {
+                (Happening::CheckPassed, !must_fail || may_have_lost, ViolationKind::WrongTopicReused)
+            }
+            Some(MirrorState::Mirroring) => {
+                (Happening::TopicCaughtUp, !must_fail || may_have_lost, ViolationKind::WrongTopicReused)
+            }
+            Some(_) => return,
+        };
+        self.sim.tally.note(happening);
+        if !is_allowed {
+            self.sim.violate(kind, format!("{name} was {earlier:?}, and has become {state:?}"));
+        }
+    }
+
+    /// The leader of the newest epoch, if it serves clients.
+    pub(super) fn serving_leader(&self, key: TopicIdPartition) -> Option<(usize, &Process)> {
+        let (id, partition) = (self.leader_id(key)?, self.newest_image.partition(key)?);
+        let process = self.machines[id].process.as_ref()?;
+        let leads = process.inspect(key, |replica| replica.leadership().map(|led| led.leader_epoch))?;
+        let is_current = leads == Some(partition.leader_epoch) && self.is_as_registered(BrokerId(id as i32));
+        (process.is_serving() && is_current).then_some((id, process))
+    }
+
+    /// What consumers get from a replica. `None` while its log is damaged.
+    pub(super) fn local_log(&self, id: usize, key: TopicIdPartition) -> Option<LocalLog> {
+        let process = self.machines[id].process.as_ref().filter(|_| !self.has_corrupt_batch(id, key))?;
+        Some(LocalLog {
+            start: process.log_start(key)?.max(self.complete_from(key)),
+            last_stable_offset: process.inspect(key, Partition::last_stable_offset)?,
+            high_watermark: process.ends(key)?.1,
+            end: process.ends(key)?.0,
+            batches: self.read_whole_log(id, key)?,
+            visible: self.read_committed(id, key)?,
+            may_have_lost: self.may_lack_records(key),
+        })
+    }
+
+    /// Whether a leader may have lacked committed records.
+    pub(super) fn may_lack_records(&self, key: TopicIdPartition) -> bool {
+        self.oracle.records.may_have_lost(key) || self.may_stay_leaderless.contains(&key)
+    }
+
+    /// Checks the log of each leader that has changed.
+    pub(super) fn check_copies(&mut self) {
+        for key in self.mirror.checkers.keys().copied().collect::<Vec<_>>() {
+            let Some((id, leader)) = self.serving_leader(key) else { continue };
+            let state = (|| Some((leader.leader_epoch(key)?, leader.log_start(key)?, leader.ends(key)?.1)))();
+            if let Some(state) = state.filter(|state| self.mirror.checked.get(&key) != Some(state)) {
+                self.mirror.checked.insert(key, state);
+                self.sim
+                    .trace(|| format!("mirror: {id} leads {key:?} with the epoch, start and high watermark {state:?}"));
+                self.sim.add_to_hash(state.2 as u64);
+                self.check_copy(id, key);
+            }
+        }
+    }
+
+    pub(super) fn check_copy(&mut self, id: usize, key: TopicIdPartition) {
+        let source = self.mirror.source();
+        let Some((log, checker)) = self.local_log(id, key).zip(self.mirror.checkers.get_mut(&key)) else { return };
+        let outcome = checker.check(&log, &source.lock(), self.sim.now);
+        self.sim.tally.note(Happening::CopyChecked);
+        self.sim.check(outcome.map_err(|Violation { kind, reason }| {
+            self.with_partition(key, Violation::new(kind, format!("on broker {id}, {reason}")))
+        }));
+    }
+
+    /// The description by the planner beside the active controller.
+    pub(super) fn describe_mirror(&self) -> Option<MirrorDescription> {
+        let planned = self.machines[self.controller()?].process.as_ref()?.broker().mirrors.as_ref()?.planned();
+        planned.into_iter().find(|description| description.name == NAME && description.has_progress)
+    }
+
+    /// Checks that each reported failure has a cause, and that this cluster has what the sync point promises.
+    pub(super) fn check_descriptions(&mut self) {
+        let (Some(description), source) = (self.describe_mirror(), self.mirror.source()) else { return };
+        let source = source.lock();
+        let has_sync_point = description.sync_point_age_ms >= 0 && !self.mirror.has_clock_jumped;
+        // The clock of a paused broker shows the time of its last step.
+        let controller = self.controller().and_then(|id| self.machines[id].process.as_ref());
+        let now = controller.map_or(0, |process| process.broker().platform.clock.monotonic().0);
+        let sync_point = (now - description.sync_point_age_ms).max(0) as u64;
+        for topic in &description.topics {
+            let mut failures = topic.problems.iter().filter(|problem| problem.is_failure());
+            if let Some(problem) = failures.find(|problem| !self.has_cause(&topic.name, problem, &source)) {
+                self.sim.violate(ViolationKind::FailureWithoutCause, format!("{} reports {problem:?}", topic.name));
+            }
+            if !has_sync_point || !topic.is_in_sync_point {
+                continue;
+            }
+            self.sim.tally.note(Happening::SyncPointChecked);
+            let of_topic =
+                source.history.batches().iter().filter(|batch| source.logs[&batch.key].topic == &*topic.name);
+            let earlier = of_topic.filter(|batch| batch.acknowledged_at.is_some_and(|at| at < sync_point));
+            if let Some(batch) = self.find_missing(earlier, &source) {
+                let reason = format!("the sync point is {sync_point}, but {} lacks {batch:?}", topic.name);
+                self.sim.violate(ViolationKind::SyncPointTooLate, reason);
+            }
+        }
+    }
+
+    fn has_cause(&self, topic: &str, problem: &MirrorProblem, source: &Source) -> bool {
+        let mut disturbances = source.disturbances.iter().filter(|(key, _)| source.logs[key].topic == topic);
+        match &*problem.reason {
+            MirrorProblem::INVALID_RECORDS => disturbances.any(|(_, disturbances)| disturbances.was_invalid),
+            MirrorProblem::MISSING_MARKER => topic == MirrorProfile::TABLE && source.removes_markers(),
+            // The check after a restore also fails if the source has deleted the last batch.
+            MirrorProblem::DIVERGED if self.backup.has_had_disaster => true,
+            _ if topic == MirrorProfile::REUSED => {
+                self.profile.mirror.is_some_and(|mirror| mirror.reused == Some(ReusedTopic::Written))
+            }
+            _ => disturbances.any(|(_, disturbances)| disturbances.has_lost_records),
+        }
+    }
+
+    /// The first of these batches that a failover would certainly lose. A leader's log contains all committed records.
+    fn find_missing<'a>(
+        &self,
+        batches: impl Iterator<Item = &'a WrittenBatch>,
+        source: &Source,
+    ) -> Option<&'a WrittenBatch> {
+        let log_end = |source_key: TopicIdPartition| -> Option<Offset> {
+            let topic = self.newest_image.topic(source.logs[&source_key].topic)?;
+            topic.mirror.as_ref().filter(|mirrored| mirrored.source_topic_id == source_key.topic)?;
+            let key = TopicIdPartition { topic: topic.id, partition: source_key.partition };
+            if self.newest_image.partition(key).is_none() {
+                return Some(0);
+            }
+            let (_, leader) = self.serving_leader(key).filter(|_| !self.may_lack_records(key))?;
+            Some(leader.ends(key)?.0.max(self.tiered_end(key)))
+        };
+        let mut ends = std::collections::BTreeMap::new();
+        let mut missing = batches.filter(|batch| {
+            ends.entry(batch.key).or_insert_with(|| log_end(batch.key)).is_some_and(|end| end < batch.needed_end)
+        });
+        missing.find(|batch| is_promised(batch, source))
+    }
+
+    /// Whether an image has the application's output among the topics that a sync point has to cover, or has ended it since.
+    fn is_output_covered(&self, image: &Image) -> bool {
+        let mirrored = image.topic(MirrorProfile::OUTPUT).and_then(|topic| topic.mirror.as_ref());
+        mirrored.is_some_and(|mirrored| {
+            self.newest_image.mirror_by_id(mirrored.mirror_id).is_some()
+                && matches!(mirrored.state, MirrorState::Mirroring | MirrorState::Promoting | MirrorState::Ended(_))
+        })
+    }
+
+    pub(super) fn note_covered_output(&mut self) {
+        let mut processes = self.machines.iter().filter_map(|machine| machine.process.as_ref());
+        if self.newest_image.topic(MirrorProfile::OUTPUT).is_some_and(|topic| topic.is_mirrored())
+            && self.is_output_covered(&self.newest_image)
+            && processes.all(|process| !process.is_serving() || self.is_output_covered(&process.image()))
+        {
+            self.mirror.output_covered_since.get_or_insert(self.sim.now);
+        }
+    }
+
+    /// Checks that the application would skip no work if it continued here with the copied offsets.
+    pub(super) fn check_copied_offsets(&mut self) {
+        let source = self.mirror.source();
+        let source = source.lock();
+        let is_disturbed = |topic| {
+            let mut disturbances = source.keys_of(topic).into_iter().map(|key| &source.disturbances[&key]);
+            disturbances.any(|was| {
+                was.has_lost_records || (topic == MirrorProfile::OUTPUT && (was.was_invalid || was.was_hidden))
+            })
+        };
+        if is_disturbed(MirrorProfile::INPUT) {
+            return self.sim.tally.note(Happening::CopiedOffsetExcused);
+        }
+        for (partition, &offset) in &self.mirror.offsets {
+            if source.offsets.get(partition).is_none_or(|committed| *committed < offset) {
+                let reason = format!(
+                    "the group has offset {offset} for partition {partition}, but only {:?} at the source",
+                    source.offsets
+                );
+                self.sim.violate(ViolationKind::WorkSkipped, reason);
+            }
+        }
+        let is_abandoned = self.mirror.intentions.abandoned.contains(MirrorProfile::OUTPUT);
+        let Some(since) =
+            self.mirror.output_covered_since.filter(|_| !is_disturbed(MirrorProfile::OUTPUT) && !is_abandoned)
+        else {
+            return self.sim.tally.note(Happening::CopiedOffsetExcused);
+        };
+        self.sim.tally.note(Happening::CopiedOffsetChecked);
+        let done = source.works.iter().filter(|work| self.mirror.offsets.get(&work.input.0) > Some(&work.input.1));
+        let outputs =
+            done.map(|work| &source.history[work.output]).filter(|output| output.acknowledged_at > Some(since));
+        if let Some(output) = self.find_missing(outputs, &source) {
+            let reason =
+                format!("the group has the offsets {:?}, but its results lack {output:?}", self.mirror.offsets);
+            self.sim.violate(ViolationKind::WorkSkipped, reason);
+        }
+    }
+}

@@ -1,0 +1,123 @@
+// SPDX-License-Identifier: Apache-2.0
+//! Random histories of clusters that mirror a model of another cluster. `ODRADEK_MIRROR_SEEDS=from..to` runs others. `histories`
+//! has more variables.
+
+use odradek_metadata::PlantedBug as Controller;
+use odradek_mirroring::PlantedBug as Mirror;
+use odradek_partition::PlantedBug as Partition;
+use odradek_sim::Happening;
+use odradek_sim::ViolationKind::{
+    CommittedRecordLost, CopiedIntoWritableTopic, CopyDeletedEarly, CopyHasGap, ForeignRecordCopied,
+    HangingTransaction, HistoriesMixed, MirrorStuck, MirrorWritable, PromotionLostOffsets, PromotionLostRecords,
+    SourceProducerKept, SyncPointTooLate, WorkSkipped, WrongOutcomeCopied, WrongTopicReused,
+};
+use odradek_sim::cluster::{Emphasis, MirrorEnding, MirrorProfile, Planted, Profile, ReusedTopic, run};
+
+use crate::histories::{Expected, check_all, check_long_run};
+
+/// Each emphasis runs twice.
+const SEEDS: u64 = 14;
+
+/// Each exemption, the check that it replaces, and its highest share of both in per cent.
+const EXEMPTIONS: [(Happening, Happening, u64); 3] = [
+    (Happening::MixedHistoriesExcused, Happening::SingleHistoryCopied, 3),
+    (Happening::CopiedOffsetExcused, Happening::CopiedOffsetChecked, 60),
+    (Happening::CatchingUpExcused, Happening::MirrorCaughtUp, 5),
+];
+
+#[test]
+fn a_mirror_copies_one_history_and_a_promotion_loses_nothing() {
+    let tallies = check_all(("ODRADEK_MIRROR_SEEDS", SEEDS), Profile::of_mirror_seed, run, &[Happening::MIRRORS]);
+    check_long_run(&tallies, &[Happening::MIRROR_RARE], &EXEMPTIONS);
+}
+
+#[test]
+fn the_same_seed_gives_the_same_history() {
+    let profile = Profile::of_mirror_seed(2);
+    assert_eq!(run(2, &profile, true), run(2, &profile, true));
+}
+
+/// Looks for each bug in histories whose source has only the faults that `adjust` adds. Leaders rarely move here,
+/// since each new leader compares its log, and starts the quiet time of a promotion again.
+fn find_planted_bugs(adjust: fn(MirrorProfile) -> MirrorProfile, bugs: &[(Planted, Expected)]) {
+    let profile_of = |seed, bug, is_planted: bool| {
+        let profile = Profile::with_mirror(seed, Emphasis::Faultless);
+        let mirror = profile.mirror.map(|mirror| adjust(mirror.without_source_faults()));
+        Profile { planted: is_planted.then_some(bug), mirror, admin_ms: (4_000, 8_000), ..profile }
+    };
+    crate::histories::find_planted_bugs(bugs.iter().copied(), profile_of, run);
+}
+
+#[test]
+#[ignore = "minutes: make sim-mistakes"]
+fn every_planted_bug_about_a_changed_source_is_found() {
+    let find = |adjust, bug, expected| find_planted_bugs(adjust, &[(Planted::Mirror(bug), expected)]);
+    find(|mirror| MirrorProfile { restores: 20, ..mirror }, Mirror::NoComparison, &[HistoriesMixed]);
+    find(
+        |mirror| MirrorProfile { unclean_elections: 30, hides_leader_epochs: true, ..mirror },
+        Mirror::DivergingEpochIgnored,
+        &[HistoriesMixed],
+    );
+    find(|mirror| MirrorProfile { recreations: 40, ..mirror }, Mirror::TopicIdIgnored, &[ForeignRecordCopied]);
+}
+
+#[test]
+#[ignore = "minutes: make sim-mistakes"]
+fn every_planted_bug_about_deleted_records_is_found() {
+    let bugs: &[(Planted, Expected)] = &[
+        (Planted::Mirror(Mirror::GapWithoutDeletion), &[CopyHasGap]),
+        (Planted::Mirror(Mirror::GapWithoutClearing), &[HangingTransaction]),
+        (Planted::Mirror(Mirror::DeletionNotDelayed), &[CopyDeletedEarly]),
+    ];
+    find_planted_bugs(|mirror| MirrorProfile { rising_starts: 80, outages: 12, ..mirror }, bugs);
+    let bug = (Planted::Mirror(Mirror::MissingMarkerIgnored), &[HangingTransaction, WrongOutcomeCopied] as Expected);
+    find_planted_bugs(|mirror| MirrorProfile { outages: 12, pauses: 8, ..mirror }, &[bug]);
+}
+
+#[test]
+#[ignore = "minutes: make sim-mistakes"]
+fn every_planted_bug_about_the_sync_point_and_promotions_is_found() {
+    let bugs: &[(Planted, Expected)] = &[
+        (Planted::Mirror(Mirror::SyncPointIgnoresTransactions), &[SyncPointTooLate, WorkSkipped]),
+        (Planted::Mirror(Mirror::GroupsAheadOfSyncPoint), &[WorkSkipped]),
+        (Planted::Mirror(Mirror::UnstableOffsetsCopied), &[PromotionLostOffsets]),
+        (Planted::Mirror(Mirror::PromotionWithoutWaiting), &[PromotionLostRecords]),
+    ];
+    let with_late_markers = |mirror| MirrorProfile {
+        ending: MirrorEnding::Promotion,
+        ends_after_ms: Some(6_000),
+        marker_delay_ms: 5_000,
+        ..mirror
+    };
+    find_planted_bugs(with_late_markers, bugs);
+}
+
+#[test]
+#[ignore = "minutes: make sim-mistakes"]
+fn every_planted_bug_about_the_beginning_and_the_end_is_found() {
+    let bugs: &[(Planted, Expected)] = &[
+        (Planted::Mirror(Mirror::CheckAlwaysPasses), &[WrongTopicReused]),
+        (Planted::Partition(Partition::MirrorEndWithoutClearing), &[SourceProducerKept, CommittedRecordLost]),
+        (Planted::Partition(Partition::MirrorEndWithoutAborts), &[WrongOutcomeCopied, HangingTransaction]),
+        (Planted::Controller(Controller::MirrorEndKeepsEpoch), &[MirrorWritable, CopiedIntoWritableTopic, MirrorStuck]),
+        (Planted::Controller(Controller::DeletedMirrorEndsTopics), &[MirrorWritable]),
+    ];
+    let with_failover = |mirror| MirrorProfile {
+        ending: MirrorEnding::Failover,
+        ends_after_ms: Some(8_000),
+        reused: Some(ReusedTopic::Written),
+        ..mirror
+    };
+    find_planted_bugs(with_failover, bugs);
+}
+
+#[test]
+#[ignore = "minutes: make sim-mistakes"]
+fn every_planted_bug_about_restored_mirrors_is_found() {
+    let bug = (Planted::Controller(Controller::RestoredMirrorUnchecked), &[WrongTopicReused] as Expected);
+    let profile_of = |seed, bug, is_planted: bool| Profile {
+        planted: is_planted.then_some(bug),
+        ..Profile::with_restored_mirror(seed, Emphasis::Calm)
+    };
+    crate::histories::find_planted_bugs([bug], profile_of, run);
+}
