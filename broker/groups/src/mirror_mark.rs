@@ -12,7 +12,7 @@ use crate::error::{GroupError, Refusal};
 /// The tagged field of a record that contains marks. Kafka has no such field.
 pub(crate) const MIRROR_TAG: u32 = 10_101;
 
-/// Says who has made a change: the mirror, or a client.
+/// Says whether the mirror or a client has made a change.
 ///
 /// A client's mark is a hash of the source's cluster id, so it also applies to a mirror that was deleted and created again.
 /// The source chooses its id, which may be long, but the hash fits into the padding of each stored offset.

@@ -2,7 +2,7 @@
 //! Combines the reports of a mirror's leaders into its sync point, and decides when a check, a first copy or a promotion ends
 //! (docs/protocol/mirrors.md, "The sync point" and "Beginning and ending").
 //!
-//! All times are those of the planner's clock. A report counts only in the leader epoch that the metadata has.
+//! All times come from the planner's clock. A report counts only in the leader epoch that the metadata has.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

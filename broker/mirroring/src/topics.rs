@@ -13,7 +13,7 @@ pub struct SourceTopic {
     pub partitions: usize,
 }
 
-/// What the planner does with a topic. The ids are those of this cluster.
+/// What the planner does with a topic. Each id names the topic in this cluster.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum TopicAction {
     /// No topic has the name here.

@@ -52,7 +52,7 @@ impl Tombstones {
         self.bytes >= MAX_BATCH_BYTES
     }
 
-    /// The renewals, the tombstones of offsets, and then those of groups.
+    /// The renewals, the offsets' tombstones, and then the groups' tombstones.
     pub(super) fn into_changes(self) -> Vec<JournalChange> {
         let change = |key| match key {
             RecordKey::Offset { group, topic, partition } => {

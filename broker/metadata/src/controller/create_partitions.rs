@@ -63,7 +63,7 @@ pub enum CreatePartitionsError {
     Capacity(#[from] CapacityError),
 }
 
-/// Who asks for the partitions. Only its mirror may add partitions to a read-only topic.
+/// The origin of a request for partitions. Only its mirror may add partitions to a read-only topic.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Requester {
     Client,

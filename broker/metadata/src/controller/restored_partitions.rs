@@ -87,7 +87,7 @@ impl<'a> PartitionRestorer<'a> {
         Some(if self.planted.has(PlantedBug::RestoreKeepsEpochs) { old_epoch } else { raised })
     }
 
-    /// The state of mirroring after a restore. `first_epochs` are those of the restored partitions.
+    /// The state of mirroring after a restore. `first_epochs` are the restored partitions' first leader epochs.
     ///
     /// A backup may end before the record that has cleared the source's producer state, and the markers of its download
     /// would hide that, since their epoch is higher. So the ended epochs move up, and the leaders clear the state again.

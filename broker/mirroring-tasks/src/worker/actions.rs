@@ -118,7 +118,7 @@ fn span(batches: &MirroredBatches) -> Offset {
     batches.offsets().end - batches.offsets().start
 }
 
-/// The running writes count too, since one response begins those of all its partitions before any log has grown.
+/// The running writes count too, since one response begins a write for each of its partitions before any log has grown.
 fn exceeds_span(added: Offset, running: Offset, logs: impl IntoIterator<Item = Offset>) -> bool {
     added > LARGE_SPAN && logs.into_iter().fold(added + running, Offset::saturating_add) > MAX_SPANNED_OFFSETS
 }
@@ -133,7 +133,7 @@ async fn append(replica: &Arc<Replica>, batches: MirroredBatches) -> Result<Offs
     outcome.map(|_| end).map_err(|error| failed(error.to_string()))
 }
 
-/// The old records are deleted first, because the clearing record would make those of open transactions look committed.
+/// The old records are deleted first, because the clearing record would make the records of open transactions look committed.
 async fn skip(context: &Context, replica: &Arc<Replica>, batches: MirroredBatches) -> Result<Offset, String> {
     let (logs, offsets, leader_epoch) = (&context.parts.logs, batches.offsets(), batches.leader_epoch());
     if offsets.start > 0 {
