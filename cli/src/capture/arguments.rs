@@ -69,7 +69,7 @@ pub(crate) struct Arguments {
     /// restored copy, with the id of the new topic; may be repeated.
     #[arg(long, value_name = "ID=WHERE", value_parser = parse_restart, allow_hyphen_values = true)]
     pub(super) restart: Vec<(TopicId, RestartFrom)>,
-    /// Continue a table that has stopped at a divergence: in this partition, go back from offset FROM to the first offset that
+    /// Continue a table that has stopped at a divergence: in this partition, go from offset FROM to the first offset that
     /// the table lacks; may be repeated.
     #[arg(long, value_name = "TOPIC:PARTITION:FROM=TO")]
     pub(super) resume: Vec<ResumeAt>,
@@ -223,8 +223,8 @@ impl FromStr for ResumeAt {
             let (partition, from, to) = (partition.parse().ok()?, from.parse().ok()?, to.parse().ok()?);
             Some(Self { topic: TopicName::new(topic).ok()?, partition, from, to })
         };
-        let resume = parse().filter(|resume| resume.partition >= 0 && (0..=resume.from).contains(&resume.to));
-        resume.ok_or("expected TOPIC:PARTITION:FROM=TO, such as orders:2:1500=1200, where TO is at most FROM")
+        let resume = parse().filter(|resume| resume.partition >= 0 && resume.from >= 0 && resume.to >= 0);
+        resume.ok_or("expected TOPIC:PARTITION:FROM=TO, such as orders:2:1500=1200")
     }
 }
 

@@ -86,9 +86,6 @@ pub fn check_fields(capture: &Capture) -> Vec<ValidationError> {
         if let Err(error) = TopicName::new(&entry.topic) {
             refuse("InvalidName", format!("spec.resume[{index}].topic: {error}; correct it"));
         }
-        if entry.to > entry.from {
-            refuse("InvalidResume", format!("spec.resume[{index}].to: must be at most {}; correct it", entry.from));
-        }
     }
     errors.extend(pod_additions::of_workers(&build::given_pod(capture)).err());
     errors

@@ -71,7 +71,6 @@ fn a_refused_capture_names_the_field() {
         ("{topics: [{name: a-orders}, {name: salaries}], listener: plain}", "NameNotAllowed", "spec.topics"),
         ("{groupId: billing}", "NameNotAllowed", "spec.groupId"),
         ("{acls: [{resource: {type: topic, name: salaries}, operations: [Read]}]}", "NameNotAllowed", "spec.acls"),
-        ("{resume: [{topic: a-orders, partition: 0, from: 5, to: 6}]}", "InvalidResume", "spec.resume[0].to"),
         ("{listener: people}", "UnknownListener", "spec.listener"),
         ("{listener: certs}", "NoSchemaRegistry", "spec.topics[0].value"),
         ("{template: {pod: {affinity: {typo: 1}}}}", "InvalidPodTemplate", "spec.template.pod.affinity.typo"),
