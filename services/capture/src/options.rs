@@ -91,14 +91,14 @@ pub enum RestartFrom {
     Position,
 }
 
-/// The user's decision where a partition has diverged. It has an effect only if the writer would otherwise stop at `from`.
+/// The user's decision where a partition has diverged. It applies once, when the writer would otherwise stop at `from`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Resume {
     /// The partition.
     pub partition: i32,
     /// The offset at which the writer has stopped.
     pub from: Offset,
-    /// The first offset whose record the table lacks; at most `from`.
+    /// The first offset whose record the table lacks. It is above `from` only if lost records have returned.
     pub to: Offset,
 }
 
@@ -117,7 +117,7 @@ pub struct Limits {
     pub scan_pause: Duration,
     /// How many claims of plain files are kept; at least 1.
     pub kept_claims: u64,
-    /// How many leader epochs of each partition the position stores; at least 1.
+    /// How many leader epochs of each partition the position stores, and how many lost ones; at least 1.
     pub kept_epochs: usize,
     /// The bounds of an Iceberg table.
     pub table: odradek_capture_iceberg::Limits,
@@ -139,7 +139,7 @@ impl Default for Limits {
             // The listing of a directory is not atomic. It could miss the newest claim only if this many commits happened
             // during one listing.
             kept_claims: 100,
-            // An unclean election or a restore rarely loses more than two. Each takes about 35 bytes in every snapshot.
+            // An unclean election or a restore rarely loses more than two. Each takes about 50 bytes in every snapshot.
             kept_epochs: 4,
             table: odradek_capture_iceberg::Limits::default(),
         }

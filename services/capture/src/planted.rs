@@ -26,6 +26,14 @@ pub enum PlantedBug {
     EpochsAlwaysTrusted,
     /// A position that the leader accepts is not checked, even on a new connection.
     NewConnectionNotChecked,
+    /// A position that the leader accepts is not checked any further if its last record has been deleted.
+    MissingLastRecordTrusted,
+    /// The search for a divergence trusts the number of an epoch if all its records with a stored hash have been deleted.
+    EpochWithoutHashTrusted,
+    /// A lost record that has returned counts as a new one.
+    ReturnedRecordIsNew,
+    /// A record that may have returned counts as a new one.
+    UncertainRecordIsNew,
 }
 
 /// The planted bug that is switched on, if any.

@@ -5,9 +5,9 @@ use std::collections::BTreeMap;
 use std::ops::{ControlFlow, Range};
 use std::time::Duration;
 
-use odradek_capture_iceberg::{Error, Fingerprint};
+use odradek_capture_iceberg::{Error, Fingerprint, SeenRecord};
 use odradek_client::{ConsumedRecord, Isolation};
-use odradek_model::{LeaderEpoch, Offset, TopicId};
+use odradek_model::{Offset, TopicId};
 use odradek_records::BatchHeader;
 use twox_hash::XxHash64;
 
@@ -19,16 +19,20 @@ const READ_ATTEMPTS: usize = 20;
 const READ_PAUSE: Duration = Duration::from_millis(500);
 
 /// Identifies a record across copies of its topic, which keep timestamp, key and value but not the leader epoch.
-pub(crate) fn fingerprint(record: &ConsumedRecord<'_>) -> Fingerprint {
+fn fingerprint(record: &ConsumedRecord<'_>) -> Fingerprint {
     let key = XxHash64::oneshot(record.timestamp.cast_unsigned(), record.key.unwrap_or_default());
     Fingerprint { offset: record.offset, hash: XxHash64::oneshot(key, record.value.unwrap_or_default()) as u32 }
+}
+
+pub(crate) fn seen(record: &ConsumedRecord<'_>) -> SeenRecord {
+    SeenRecord { fingerprint: fingerprint(record), epoch: record.leader_epoch, timestamp_ms: record.timestamp }
 }
 
 /// What a topic contains at the offset of a record that was read earlier.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Comparison {
-    /// That record, with this leader epoch.
-    Same(LeaderEpoch),
+    /// That record, possibly with another leader epoch.
+    Same(SeenRecord),
     Different,
     Missing,
 }
@@ -91,27 +95,43 @@ impl Probe<'_> {
         self.fetch(Cursor { offset, last_epoch: None }, isolation, is_enough).await
     }
 
-    /// Whether these offsets may contain a committed record, now or once a transaction has ended. Deleted offsets do not.
-    pub(crate) async fn may_have_record(&mut self, mut offsets: Range<Offset>) -> Result<bool, Error> {
-        while !offsets.is_empty() {
-            let batches = match self.read(offsets.start, Isolation::ReadCommitted).await? {
-                PartitionRead::Records { batches: Some(batches), .. } => batches,
-                PartitionRead::Records { batches: None, .. } => return Ok(true),
+    /// The first committed record that is left at these offsets. Fails while a transaction among them is open.
+    pub(crate) async fn first_record(&mut self, offsets: Range<Offset>) -> Result<Option<SeenRecord>, Error> {
+        self.find_record(offsets, ControlFlow::Break(())).await
+    }
+
+    /// As [`Self::first_record`], but the last one.
+    pub(crate) async fn last_record(&mut self, offsets: Range<Offset>) -> Result<Option<SeenRecord>, Error> {
+        self.find_record(offsets, ControlFlow::Continue(())).await
+    }
+
+    async fn find_record(
+        &mut self,
+        mut offsets: Range<Offset>,
+        after_record: ControlFlow<()>,
+    ) -> Result<Option<SeenRecord>, Error> {
+        let mut found = None;
+        while !offsets.is_empty() && (found.is_none() || after_record.is_continue()) {
+            let next = match self.read(offsets.start, Isolation::ReadCommitted).await? {
+                PartitionRead::Records { batches: Some(batches), .. } => {
+                    let next = batches.for_each(|record| {
+                        let is_wanted = record.offset < offsets.end;
+                        found = is_wanted.then(|| seen(&record)).or(found);
+                        Ok::<_, odradek_client::Error>(if is_wanted { after_record } else { ControlFlow::Break(()) })
+                    });
+                    next.map_err(|error| stopped(error.to_string()))?
+                }
+                PartitionRead::Records { batches: None, .. } => offsets.start,
+                PartitionRead::OutOfRange | PartitionRead::Diverged { .. } => self.bounds().await?.start,
                 PartitionRead::Failed(error) => return Err(error),
-                PartitionRead::OutOfRange | PartitionRead::Diverged { .. } => return Ok(false),
             };
-            let mut first = None;
-            let next = batches.for_each(|record| {
-                first = Some(record.offset);
-                Ok::<_, odradek_client::Error>(ControlFlow::Break(()))
-            });
-            let next = next.map_err(|error| stopped(error.to_string()))?;
-            if first.is_some_and(|offset| offset < offsets.end) || next <= offsets.start {
-                return Ok(true);
+            if next <= offsets.start {
+                let (partition, offset) = (self.partition, offsets.start);
+                return Err(unavailable(format!("offset {offset} of partition {partition} is not committed yet")));
             }
             offsets.start = next;
         }
-        Ok(false)
+        Ok(found)
     }
 
     /// Reads the record at the offset of `known` again.
@@ -124,7 +144,7 @@ impl Probe<'_> {
         let mut comparison = Comparison::Missing;
         let read = batches.for_each(|record| {
             if fingerprint(&record) == known {
-                comparison = Comparison::Same(record.leader_epoch);
+                comparison = Comparison::Same(seen(&record));
             } else if record.offset == known.offset {
                 comparison = Comparison::Different;
             }

@@ -47,6 +47,12 @@ impl SchemaLookup for RegistryLookup {
                 Err(Some(RegistryError::Invalid(reason))) => {
                     Ok(Lookup::Unusable(reason.chars().take(MAX_REASON_CHARACTERS).collect()))
                 }
+                // Only this partition waits, and it continues by itself once the account has the permission.
+                Err(Some(error @ RegistryError::Refused { status: 403, .. })) => Err(unavailable(format!(
+                    "the account may not read schema {id}: {error}; allow the operation READ on a subject that has this \
+                     schema and on the subjects that it refers to, or register the same schema in {}",
+                    self.subject
+                ))),
                 Err(Some(error)) => Err(unavailable(format!("cannot look up schema {id}: {error}"))),
                 Err(None) => Err(no_registry()),
             }

@@ -86,7 +86,7 @@ pub(crate) async fn find_start(
             // The last record was lost in a divergence, or the partition is missing.
             _ => Comparison::Missing,
         };
-        let Comparison::Same(epoch) = comparison else {
+        let Comparison::Same(last) = comparison else {
             return Err(stopped(format!(
                 "topic {} has the id {new}, but the table was written from {}, and partition {partition} does not contain \
                  the table's last record before offset {}; if it is a restored copy, pass --restart={new}=position; to add \
@@ -100,7 +100,7 @@ pub(crate) async fn find_start(
         // The copy has its own leader epochs, and may have records where the original had markers.
         let mut without_epochs = old.clone();
         without_epochs.keep_epochs(0);
-        position.partitions.insert(partition, behind_last_record(&without_epochs, epoch));
+        position.partitions.insert(partition, behind_last_record(&without_epochs, last));
     }
     Ok(Start { position, replacement })
 }

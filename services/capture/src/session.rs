@@ -92,6 +92,8 @@ impl From<Error> for End {
 struct Round {
     has_progress: bool,
     pauses: usize,
+    /// The partitions whose positions have to be checked after the response has been dropped.
+    doubts: Vec<(Doubt, i32)>,
     /// A failure of the topic or the registry, after which the rows are still valid.
     problem: Option<Error>,
 }
@@ -276,7 +278,7 @@ impl<'a> Session<'a> {
         let Some(reads) = stop.run_until_cancelled(self.context.ports.source.fetch(&fetch)).await else {
             return Ok(());
         };
-        let (mut wanted, mut doubts) = (Wanted::default(), Vec::new());
+        let mut wanted = Wanted::default();
         for (partition, read) in reads {
             let Some(before) = fetch.cursors.get(&partition) else { continue };
             match read {
@@ -284,7 +286,9 @@ impl<'a> Session<'a> {
                     self.ends.insert(partition, end);
                     let connection = self.context.ports.source.connection(partition);
                     if self.checked.get(&partition) != Some(&connection) {
-                        doubts.push((Doubt::NewConnection { is_idle: batches.is_none(), connection }, partition));
+                        // A new leader hides the records before the position until its high watermark has caught up.
+                        let doubt = Doubt::NewConnection { is_idle: batches.is_none(), connection };
+                        round.doubts.extend((end >= before.offset).then_some((doubt, partition)));
                     } else if let Some(batches) = batches {
                         if has_hole && !self.context.planted.has(PlantedBug::HoleIgnored) {
                             self.require_scan();
@@ -292,14 +296,14 @@ impl<'a> Session<'a> {
                         self.absorb(batches, &mut wanted, round, stop).await?;
                     }
                 }
-                PartitionRead::Diverged { .. } => doubts.push((Doubt::Diverged, partition)),
-                PartitionRead::OutOfRange => doubts.push((Doubt::OutOfRange, partition)),
+                PartitionRead::Diverged { .. } => round.doubts.push((Doubt::Diverged, partition)),
+                PartitionRead::OutOfRange => round.doubts.push((Doubt::OutOfRange, partition)),
                 PartitionRead::Failed(error) => round.note(error),
             }
             round.has_progress |= self.partition(partition).next_offset > before.offset;
         }
         // The response has been dropped, so that a slow registry or leader holds no memory that other tables need.
-        stop.run_until_cancelled(self.resolve_doubts(doubts, round)).await;
+        stop.run_until_cancelled(self.resolve_doubts(round)).await;
         if !wanted.first.is_empty() {
             let Ports { schemas, environment, .. } = &mut self.context.ports;
             let lookups = self.decoder.look_up(&wanted, &self.ends, &mut **schemas, &**environment);
@@ -333,11 +337,16 @@ impl<'a> Session<'a> {
                 buffers: &mut self.buffers,
                 events: &mut self.events,
                 position: position.expect("only requested partitions are read"),
+                planted: self.context.planted,
             };
             match intake.absorb(&mut batches) {
                 Ok(()) => break,
                 Err(Need::Schema) => {
                     intake.collect_ids(&mut batches, wanted);
+                    break;
+                }
+                Err(Need::Resume) => {
+                    round.doubts.push((Doubt::MayHaveReturned, batches.partition.partition));
                     break;
                 }
                 Err(Need::Stop(reason)) => {

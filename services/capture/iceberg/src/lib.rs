@@ -29,6 +29,7 @@ mod maintenance;
 mod manifest;
 mod metadata;
 mod mode;
+mod partition_position;
 mod planted;
 mod position;
 mod rest_catalog;
@@ -51,8 +52,9 @@ pub use manifest::{
 };
 pub use metadata::{MAIN_BRANCH, PartitionField, PartitionSpec, Reference, Snapshot, TableMetadata};
 pub use mode::Mode;
+pub use partition_position::{EpochRange, Fingerprint, LostRecords, PartitionPosition, Recognition, SeenRecord};
 pub use planted::PlantedBug;
-pub use position::{EpochRange, Fingerprint, PartitionPosition, Position, ScanState};
+pub use position::{Position, ScanState};
 pub use rest_catalog::{RestCatalog, RestConfig, TokenSource};
 pub use storage::{Storage, topic_directory};
 pub use store_catalog::StoreCatalog;

@@ -14,6 +14,7 @@ use crate::error::ErrorKind::Stopped;
 use crate::keys::Version;
 use crate::metadata::{Snapshot, TableMetadata};
 use crate::mode::{LATEST, stored_mode};
+use crate::partition_position::PartitionPosition;
 use crate::planted::{Planted, PlantedBug};
 
 /// The key of the [`Position`] in the summary of each of our snapshots.
@@ -74,108 +75,6 @@ impl ScanState {
         let exempt = self.exempt.get(&row.partition);
         exempt
             .is_some_and(|&(start, end, newest_ms)| (start..end).contains(&row.offset) && row.timestamp_ms <= newest_ms)
-    }
-}
-
-/// The records of one partition that have been read.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-#[serde(from = "Compact", into = "Compact")]
-pub struct PartitionPosition {
-    /// The first offset that has not been read.
-    pub next_offset: i64,
-    /// The leader epoch of the batch before `next_offset`, by which the leader detects a divergence.
-    pub leader_epoch: Option<i32>,
-    /// The last record that was read, unless the log has lost it. Markers and aborted records may lie between it and
-    /// `next_offset`.
-    pub last_record: Option<Fingerprint>,
-    /// The newest leader epochs in which records were read, oldest first. They show where a log has diverged.
-    pub epochs: Vec<EpochRange>,
-    /// The offset at which reading began, as long as `epochs` is complete from there on.
-    pub start: Option<i64>,
-    /// How often the log has lost records that had been read. A position that goes back therefore differs from the one that
-    /// the table had at that offset before, from which a paused writer could otherwise commit.
-    pub divergences: u32,
-}
-
-/// Recognises a record in its log, and in a copy of that log.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Fingerprint {
-    /// Its offset.
-    pub offset: i64,
-    /// A hash of its content.
-    pub hash: u32,
-}
-
-/// The records that were read in one leader epoch.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct EpochRange {
-    /// The epoch, or -1 if the brokers report none.
-    pub epoch: i32,
-    /// The first of these records.
-    pub first: Fingerprint,
-    /// The offset behind the last one.
-    pub end: i64,
-}
-
-impl PartitionPosition {
-    /// A position from which nothing has been read yet.
-    pub fn at(offset: i64) -> Self {
-        let epochs = Vec::new();
-        Self { next_offset: offset, leader_epoch: None, last_record: None, epochs, start: Some(offset), divergences: 0 }
-    }
-
-    /// Moves behind a record.
-    pub fn advance(&mut self, record: Fingerprint, epoch: i32) {
-        (self.next_offset, self.last_record) = (record.offset + 1, Some(record));
-        self.leader_epoch = Some(epoch).filter(|epoch| *epoch >= 0);
-        match self.epochs.last_mut().filter(|newest| newest.epoch == epoch) {
-            Some(newest) => newest.end = self.next_offset,
-            None => self.epochs.push(EpochRange { epoch, first: record, end: self.next_offset }),
-        }
-    }
-
-    /// Forgets all but the newest `count` epochs.
-    pub fn keep_epochs(&mut self, count: usize) {
-        if self.epochs.len() > count || count == 0 {
-            self.epochs.drain(..self.epochs.len() - count);
-            self.start = None;
-        }
-    }
-
-    /// The position in a log that equals the records that were read only up to `offset`, where it has this epoch.
-    #[must_use]
-    pub fn truncated(&self, offset: i64, leader_epoch: Option<i32>) -> Self {
-        let has_lost_records = self.epochs.last().is_some_and(|newest| newest.end > offset);
-        let kept = self.epochs.iter().filter(|range| range.first.offset < offset);
-        Self {
-            next_offset: offset,
-            leader_epoch: leader_epoch.filter(|epoch| *epoch >= 0),
-            last_record: self.last_record.filter(|_| !has_lost_records),
-            epochs: kept.map(|range| EpochRange { end: range.end.min(offset), ..*range }).collect(),
-            start: self.start.map(|start| start.min(offset)),
-            divergences: self.divergences.saturating_add(has_lost_records.into()),
-        }
-    }
-}
-
-/// Each snapshot repeats all partitions, so they are stored without the names of their fields.
-type Compact = (i64, Option<i32>, Option<(i64, u32)>, Vec<(i32, i64, u32, i64)>, Option<i64>, u32);
-
-impl From<Compact> for PartitionPosition {
-    fn from((next_offset, leader_epoch, last, epochs, start, divergences): Compact) -> Self {
-        let range = |(epoch, offset, hash, end)| EpochRange { epoch, first: Fingerprint { offset, hash }, end };
-        let last_record = last.map(|(offset, hash)| Fingerprint { offset, hash });
-        let epochs = epochs.into_iter().map(range).collect();
-        Self { next_offset, leader_epoch, last_record, epochs, start, divergences }
-    }
-}
-
-impl From<PartitionPosition> for Compact {
-    fn from(position: PartitionPosition) -> Self {
-        let PartitionPosition { next_offset, leader_epoch, last_record, epochs, start, divergences } = position;
-        let epochs = epochs.iter().map(|range| (range.epoch, range.first.offset, range.first.hash, range.end));
-        let last = last_record.map(|last| (last.offset, last.hash));
-        (next_offset, leader_epoch, last, epochs.collect(), start, divergences)
     }
 }
 

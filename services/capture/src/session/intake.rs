@@ -4,7 +4,7 @@
 use std::ops::ControlFlow;
 
 use odradek_capture_columns::{BadRecord, Columns, Record, stored_timestamp_ms};
-use odradek_capture_iceberg::{Environment, KeyChanges, PartitionPosition, ScanState, Version};
+use odradek_capture_iceberg::{Environment, KeyChanges, PartitionPosition, Recognition, ScanState, Version};
 use odradek_client::{ConsumedRecord, Fetched};
 use odradek_records::SchemaId;
 
@@ -13,7 +13,8 @@ use crate::buffers::{Buffers, Period};
 use crate::decoder::{Decision, Decoder, MAX_LOOKUPS, Wanted};
 use crate::errors::with_quotation;
 use crate::options::{BadRecordPolicy, TableOptions};
-use crate::probe::fingerprint;
+use crate::planted::{Planted, PlantedBug};
+use crate::probe::seen;
 use crate::read_quota::ReadQuota;
 
 /// A table decodes records for this long without a pause. An ordinary response takes a tenth of it.
@@ -34,6 +35,8 @@ pub(super) enum Need {
     Commit,
     /// The other tables must get the thread.
     Pause,
+    /// The user must say whether the table contains it, since it may be a lost record that has returned.
+    Resume,
     /// The table must stop, for this reason.
     Stop(String),
 }
@@ -57,6 +60,7 @@ pub(super) struct Intake<'a> {
     pub(super) events: &'a mut Events,
     /// Always directly behind the rows in the buffers.
     pub(super) position: &'a mut PartitionPosition,
+    pub(super) planted: Planted,
 }
 
 impl Intake<'_> {
@@ -70,8 +74,18 @@ impl Intake<'_> {
             if now_ms - *started_ms.get_or_insert(now_ms) >= SLICE_MS {
                 return Err(Need::Pause);
             }
-            self.append(fetched.partition.partition, &record)?;
-            self.position.advance(fingerprint(&record), record.leader_epoch);
+            let seen = seen(&record);
+            match self.position.recognise(seen) {
+                Recognition::Returned if !self.planted.has(PlantedBug::ReturnedRecordIsNew) => {}
+                Recognition::Uncertain if !self.planted.has(PlantedBug::UncertainRecordIsNew) => {
+                    return Err(Need::Resume);
+                }
+                _ => {
+                    self.append(fetched.partition.partition, &record)?;
+                    self.position.lost.may_follow = false;
+                }
+            }
+            self.position.advance(seen);
             self.position.keep_epochs(self.options.limits.kept_epochs);
             Ok::<_, Need>(ControlFlow::Continue(()))
         })?;

@@ -12,7 +12,7 @@ use super::scanning::Stage;
 use super::{Round, Session};
 use crate::divergence::{Located, is_same_log, locate};
 use crate::errors::stopped;
-use crate::options::Resume;
+use crate::options::TableOptions;
 use crate::planted::PlantedBug;
 use crate::probe::{Probe, bounds};
 
@@ -24,6 +24,8 @@ const ROUND_DURATION: Duration = Duration::from_secs(1);
 pub(super) enum Doubt {
     OutOfRange,
     Diverged,
+    /// The next record may be a lost one that the table already contains.
+    MayHaveReturned,
     /// The leader accepts the position, but may have been restored from an older copy since the last check.
     NewConnection {
         is_idle: bool,
@@ -33,7 +35,8 @@ pub(super) enum Doubt {
 
 impl Session<'_> {
     /// May be cancelled at any point.
-    pub(super) async fn resolve_doubts(&mut self, mut doubts: Vec<(Doubt, i32)>, round: &mut Round) {
+    pub(super) async fn resolve_doubts(&mut self, round: &mut Round) {
+        let mut doubts = std::mem::take(&mut round.doubts);
         let rejected = doubts.iter().filter(|(doubt, _)| *doubt == Doubt::OutOfRange).map(|(_, partition)| *partition);
         let (rejected, mut logs) = (Vec::from_iter(rejected), BTreeMap::new());
         if !rejected.is_empty() {
@@ -70,6 +73,8 @@ impl Session<'_> {
             return false;
         }
         (position.next_offset, position.leader_epoch) = (log.start, None);
+        // No leader has compared the logs across the gap.
+        position.lost.may_follow = true;
         tracing::warn!(
             topic = %self.context.options.topic, partition, from = gap.start, to = gap.end,
             "records were deleted before the capture had read them; continuing at the log start"
@@ -84,25 +89,29 @@ impl Session<'_> {
         let (position, planted) = (&self.position.partitions[&partition], self.context.planted);
         let probe = &mut Probe { ports: &mut self.context.ports, topic_id: self.position.topic_id, partition };
         if let Doubt::NewConnection { connection, .. } = doubt
-            && (planted.has(PlantedBug::NewConnectionNotChecked) || is_same_log(probe, position).await?)
+            && (planted.has(PlantedBug::NewConnectionNotChecked) || is_same_log(probe, position, planted).await?)
         {
             self.checked.insert(partition, connection);
             // The registry may have been restored together with the broker, even if this partition has lost nothing.
             self.decoder.forget_schemas();
             return Ok(true);
         }
+        let located =
+            if doubt == Doubt::MayHaveReturned { Located::Unknown } else { locate(probe, position, planted).await? };
         // The user names the first record that the table lacks, so any earlier row may come from the lost log.
-        let (first_lost, located) = match locate(probe, position, planted).await? {
+        let (first_lost, mut located) = match located {
             Located::At(located) => (located.next_offset, located),
-            Located::Unknown => (0, self.ask_user(partition)?),
+            Located::Unknown => (0, ask_user(probe, position, &self.context.options).await?),
         };
+        located.lost.keep_epochs(self.context.options.limits.kept_epochs);
         let (from, to) = (position.next_offset, located.next_offset);
         if located.divergences != position.divergences {
             tracing::warn!(
                 topic = %self.context.options.topic, partition, from, to,
                 "the log has lost records that the capture had read; keeping their rows, and continuing at the divergence"
             );
-            self.events.divergences.push(format!("partition {partition}, from offset {from} back to {to}"));
+            let direction = if to < from { "back to" } else { "to" };
+            self.events.divergences.push(format!("partition {partition}, from offset {from} {direction} {to}"));
             if self.context.options.mode.is_latest() {
                 self.position.scan.exempt(partition, first_lost..from);
                 self.require_scan();
@@ -115,20 +124,38 @@ impl Session<'_> {
         self.decoder.forget_schemas();
         Ok(false)
     }
+}
 
-    /// The position that the user has chosen for a divergence whose offset is unknown.
-    fn ask_user(&self, partition: i32) -> Result<PartitionPosition, Error> {
-        let (options, position) = (&self.context.options, &self.position.partitions[&partition]);
-        let (topic, from) = (&options.topic, position.next_offset);
-        let applies = |resume: &&Resume| (resume.partition, resume.from) == (partition, from);
-        let resume = options.resumes.iter().find(applies).ok_or_else(|| {
-            stopped(format!(
-                "partition {partition} of topic {topic} has lost records that the table contains, and the capture cannot tell \
-                 where the new records begin; compare the records before offset {from} with the table's rows, and pass \
-                 --resume={topic}:{partition}:{from}=OFFSET with the first offset that the table lacks"
-            ))
-        })?;
-        let divergences = position.divergences.saturating_add(1);
-        Ok(PartitionPosition { start: None, divergences, ..PartitionPosition::at(resume.to) })
+/// The position that the user has chosen for a divergence whose offset is unknown.
+async fn ask_user(
+    probe: &mut Probe<'_>,
+    position: &PartitionPosition,
+    options: &TableOptions,
+) -> Result<PartitionPosition, Error> {
+    let (topic, partition, from) = (&options.topic, probe.partition, position.next_offset);
+    let highest = position.lost.end().max(from);
+    let mut resumes = options.resumes.clone();
+    resumes.retain(|resume| (resume.partition, resume.from) == (partition, from) && resume.to <= highest);
+    // Lost records return where they were lost, so a table can stop at one offset twice and need another decision.
+    let mut reminder = "";
+    for (_, to) in position.lost.resumes.iter().filter(|(used_from, _)| *used_from == from) {
+        reminder = "; add it even if an earlier decision has the same offsets, and keep that one";
+        if let Some(index) = resumes.iter().position(|resume| resume.to == *to) {
+            resumes.remove(index);
+        }
     }
+    let resume = resumes.first().ok_or_else(|| {
+        stopped(format!(
+            "partition {partition} of topic {topic} has lost records that the table contains, and the capture cannot tell \
+             where the new records begin; compare the records before offset {highest} with the table's rows, and pass \
+             --resume={topic}:{partition}:{from}=OFFSET with the first offset that the table lacks, at most {highest}{reminder}"
+        ))
+    })?;
+    // Any of the stored epochs may have been lost. The user has spoken only about the records that the log contains now.
+    let oldest = position.epochs.first().map_or(from, |oldest| oldest.first.offset);
+    let mut lost = position.truncated(oldest.min(resume.to), None).lost;
+    lost.may_follow = probe.bounds().await?.end <= resume.to;
+    lost.resumes.push((from, resume.to));
+    let divergences = position.divergences.saturating_add(1);
+    Ok(PartitionPosition { start: None, divergences, lost, ..PartitionPosition::at(resume.to) })
 }

@@ -8,6 +8,7 @@ mod limits;
 mod plain_files;
 mod position;
 mod progress;
+mod recognition;
 mod simulation;
 mod topic;
 mod world;

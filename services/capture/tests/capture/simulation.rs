@@ -72,15 +72,20 @@ const COMMON_EVENTS: &[&str] = &[
 ];
 const RARE_EVENTS: &[&str] = &[
     "commit overwritten",
+    "epoch replaced by a shorter one",
+    "epoch reused up to the old end",
     "old claim created again",
     "old claim restored",
     "old leader elected",
     "old version created again",
     "records given up",
+    "records with rows returned",
     "restart",
     "restart at the position",
     "restore",
+    "restored log compacted",
     "resume",
+    "retention in a restored log",
     "row dropped by retention",
     "row removed after a missed tombstone",
     "row replaced from another partition",
@@ -143,32 +148,37 @@ fn a_seed_determines_its_history() {
 #[test]
 fn each_planted_bug_is_found() {
     use odradek_capture::PlantedBug::{
-        AbortedRecordsRead, ClaimNotChecked, ClaimNotCompleted, EachHoleIsCompaction, EpochsAlwaysTrusted,
-        FailedLookupIsBadRecord, HoleIgnored, NewConnectionNotChecked, NoMarker, OnlyLastEpoch, ScanIgnoresLogStart,
+        AbortedRecordsRead, ClaimNotChecked, ClaimNotCompleted, EachHoleIsCompaction, EpochWithoutHashTrusted,
+        EpochsAlwaysTrusted, FailedLookupIsBadRecord, HoleIgnored, MissingLastRecordTrusted, NewConnectionNotChecked,
+        NoMarker, OnlyLastEpoch, ReturnedRecordIsNew, ScanIgnoresLogStart, UncertainRecordIsNew,
     };
     use odradek_capture_iceberg::PlantedBug::{
         DeletionAfterTimeout, MergeKeepsDeletedRows, OnlyProperty, OnlySummary, PositionNotCompared,
         SchemaWithoutSnapshot, StaleIndex,
     };
     let bugs = [
-        (Bug::Table(PositionNotCompared), Violation::Repeated, 25),
+        (Bug::Table(PositionNotCompared), Violation::Repeated, 97),
         (Bug::Table(OnlySummary), Violation::Repeated, 1),
         (Bug::Table(OnlyProperty), Violation::Lost, 25),
         (Bug::Table(DeletionAfterTimeout), Violation::MissingFile, 25),
         (Bug::Table(SchemaWithoutSnapshot), Violation::WrongRow, 5623),
         (Bug::Writer(AbortedRecordsRead), Violation::Uncommitted, 6),
         (Bug::Writer(FailedLookupIsBadRecord), Violation::WronglyBad, 102),
-        (Bug::Writer(ClaimNotChecked), Violation::Repeated, 534),
-        (Bug::Writer(NoMarker), Violation::MissingFile, 54),
+        (Bug::Writer(ClaimNotChecked), Violation::Repeated, 894),
+        (Bug::Writer(NoMarker), Violation::MissingFile, 366),
         (Bug::Writer(ClaimNotCompleted), Violation::Lost, 30),
-        (Bug::Writer(OnlyLastEpoch), Violation::Lost, 438),
-        (Bug::Writer(EpochsAlwaysTrusted), Violation::Lost, 6678),
-        (Bug::Writer(NewConnectionNotChecked), Violation::Lost, 8382),
-        (Bug::Table(StaleIndex), Violation::Repeated, 91),
+        (Bug::Writer(OnlyLastEpoch), Violation::Lost, 630),
+        (Bug::Writer(EpochsAlwaysTrusted), Violation::Lost, 382),
+        (Bug::Writer(NewConnectionNotChecked), Violation::Lost, 132),
+        (Bug::Writer(MissingLastRecordTrusted), Violation::Lost, 127),
+        (Bug::Writer(EpochWithoutHashTrusted), Violation::Lost, 219),
+        (Bug::Writer(ReturnedRecordIsNew), Violation::Repeated, 144),
+        (Bug::Writer(UncertainRecordIsNew), Violation::Repeated, 150),
+        (Bug::Table(StaleIndex), Violation::Repeated, 163),
         (Bug::Table(MergeKeepsDeletedRows), Violation::Repeated, 64),
-        (Bug::Writer(HoleIgnored), Violation::Stale, 5393),
+        (Bug::Writer(HoleIgnored), Violation::Stale, 9497),
         (Bug::Writer(EachHoleIsCompaction), Violation::Lost, 1384),
-        (Bug::Writer(ScanIgnoresLogStart), Violation::Lost, 213),
+        (Bug::Writer(ScanIgnoresLogStart), Violation::Lost, 333),
     ];
     for (bug, expected, first_seed) in bugs {
         let violation = |seed, bug| history::run(seed, &Profile { bug, ..Profile::of(seed) }, false).violation;

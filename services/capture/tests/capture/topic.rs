@@ -33,6 +33,8 @@ pub(crate) struct Log {
     /// By offset, including those before the start.
     pub(crate) entries: Vec<Entry>,
     pub(crate) start: i64,
+    /// The offsets that compaction has removed.
+    pub(crate) compacted: Vec<i64>,
     pub(crate) epoch: i32,
 }
 
@@ -55,7 +57,8 @@ impl Log {
         }
         let Some(wanted) = self.entries.get(offset as usize..) else { return PartitionRead::OutOfRange };
         let mut bytes = Vec::new();
-        for (base_offset, entry) in (offset..).zip(wanted).take(RESPONSE_BATCHES) {
+        let remaining = (offset..).zip(wanted).filter(|(offset, _)| !self.compacted.contains(offset));
+        for (base_offset, entry) in remaining.take(RESPONSE_BATCHES) {
             let (partition_leader_epoch, control) = (entry.epoch, entry.key.is_none() && entry.value.is_none());
             let options = BatchOptions { base_offset, partition_leader_epoch, control, ..BatchOptions::default() };
             let mut batch = BatchBuilder::new(options);

@@ -9,8 +9,8 @@ use std::time::Duration;
 use odradek_capture_columns::{ParquetFile, Record, Rows, Source, read_origins};
 use odradek_capture_iceberg::{
     Append, BoxFuture, Catalog, DataFile, Environment, Error, ErrorKind, Fingerprint, Limits, Maintained, Maintenance,
-    Mode, NewTable, Outcome, PartitionPosition, Position, Requirement, ScanState, Snapshot, Storage, StoreCatalog,
-    Table, TableConfig, TableMetadata, Update,
+    Mode, NewTable, Outcome, PartitionPosition, Position, Requirement, ScanState, SeenRecord, Snapshot, Storage,
+    StoreCatalog, Table, TableConfig, TableMetadata, Update,
 };
 use odradek_model::TopicId;
 use odradek_objects::MemoryStore;
@@ -225,8 +225,9 @@ impl World {
 
 pub(crate) fn position(next_offset: i64) -> Position {
     let mut partition = PartitionPosition::at(0);
-    partition.advance(Fingerprint { offset: 0, hash: 1 }, 3);
-    partition.advance(Fingerprint { offset: next_offset - 1, hash: u32::MAX }, 3);
+    for (offset, hash) in [(0, 1), (next_offset - 1, u32::MAX)] {
+        partition.advance(SeenRecord { fingerprint: Fingerprint { offset, hash }, epoch: 3, timestamp_ms: 0 });
+    }
     Position {
         restarts: Vec::new(),
         topic_id: TopicId(uuid::Uuid::from_u128(7)),

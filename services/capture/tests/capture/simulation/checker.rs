@@ -35,6 +35,8 @@ pub(super) struct Content {
     pub(super) divergences: BTreeSet<(u64, i32)>,
     /// The offsets whose loss the user has accepted.
     pub(super) accepted: Vec<Span>,
+    /// The offsets that an accepted position had read before a divergence. Their records get no row if they return.
+    accepted_lost: Vec<Span>,
     /// The rows that another program has deleted.
     pub(super) deleted: BTreeSet<usize>,
 }
@@ -66,6 +68,11 @@ impl Content {
         let has_diverged = |partition: &i32| position["partitions"][partition.to_string()][5] != 0;
         let diverged = read.iter().filter(|(_, partition, _)| has_diverged(partition));
         self.divergences.extend(diverged.map(|(generation, partition, _)| (*generation, *partition)));
+        for (generation, partition, _) in &read {
+            let lost = position["partitions"][partition.to_string()][7]["epochs"].as_array().into_iter().flatten();
+            let offsets = lost.filter_map(|range| Some(range[1][0].as_i64()?..range[2].as_i64()?));
+            self.accepted_lost.extend(offsets.map(|offsets| (*generation, *partition, offsets)));
+        }
         self.accepted.extend(read);
         self.is_scan_due = position["scan"]["is-due"] == true;
     }
@@ -189,7 +196,9 @@ impl Checker<'_> {
             };
             let may_be_bad = record.value.is_bad() || matches!(record.value, Value::Early(_));
             let is_skipped = may_be_bad && self.profile.on_bad_record == BadRecordPolicy::Skip;
-            !(is_gone || is_skipped || self.is_too_old(record) || contains(&content.accepted, record))
+            let is_accepted = contains(&content.accepted, record)
+                || (record.has_returned && contains(&content.accepted_lost, record));
+            !(is_gone || is_skipped || self.is_too_old(record) || is_accepted)
         })
     }
 
@@ -211,6 +220,18 @@ impl Checker<'_> {
         }
     }
 
+    /// A restored cluster and an earlier leader give no higher epoch to the offset of a lost record. If the record that they have
+    /// put there is deleted too, the log looks as it would after the deletion of the lost record.
+    fn is_loss_hidden(&self, lost: &Record) -> bool {
+        let is_replacement = |record: &Record| {
+            (record.generation, record.partition, record.offset) == (lost.generation, lost.partition, lost.offset)
+                && record.removal == Some(Removal::Compaction)
+        };
+        let is_deleted = lost.offset < self.topic.logs[lost.partition as usize].offsets.start
+            || self.topic.records.iter().any(is_replacement);
+        is_deleted && (self.journal.has("restore") || self.journal.has("old leader elected"))
+    }
+
     /// What is wrong with the table if no further commit follows.
     pub(super) fn find_shortfall(&self, content: &Content) -> Option<(Violation, String)> {
         let generation = self.topic.generation;
@@ -226,6 +247,7 @@ impl Checker<'_> {
             };
             (record.generation, record.removal) == (generation, Some(Removal::Truncation))
                 && !content.divergences.contains(&(generation, record.partition))
+                && !self.is_loss_hidden(record)
                 && !content.gaps.iter().chain(&content.accepted).any(is_later_gap)
         });
         let unreported =

@@ -19,11 +19,12 @@ pub(super) fn produce(world: &mut World, is_transactional: bool) {
 
 fn produce_to(world: &mut World, partition: usize, is_transactional: bool) {
     let (now_ms, reuses_keys) = (world.journal.now_ms, world.profile.mode.is_latest());
+    let has_true_times = world.profile.compacts_restored_logs;
     let (random, registered) = (&mut world.random, world.registered_ms.len() as i32);
     let contents: Vec<(i64, Value)> = (0..random.within(1, 3))
         .map(|_| {
             let hostile = [-1, 0, i64::MAX, i64::MIN, now_ms * 1000, now_ms - DAY_MS, START_MS - 400 * DAY_MS];
-            let timestamp_ms = if random.one_in(15) { random.pick(&hostile) } else { now_ms };
+            let timestamp_ms = if !has_true_times && random.one_in(15) { random.pick(&hostile) } else { now_ms };
             let value = match random.within(0, 39) {
                 0 | 1 => Value::Tombstone,
                 2 if registered >= 2 => Value::Truncated,
@@ -68,6 +69,78 @@ fn begin_outage(world: &mut World, partition: usize) {
     world.outages.push(outage);
 }
 
+fn diverge(world: &mut World, partition: usize, loss: Loss) {
+    let log = &world.topic.logs[partition];
+    let (old_end, old_epoch) = (log.offsets.end, log.last_batch_epoch());
+    let Some(end) = world.topic.truncate(partition, world.random.pick(&[1, 2, 4, 8]), loss) else { return };
+    world.journal.now_ms += 1;
+    world.journal.count("truncation", format_args!("{partition}: to {end}"));
+    match loss {
+        Loss::Election => {}
+        Loss::OldLeader => world.journal.count("old leader elected", ""),
+        Loss::Restore => world.journal.count("restore", ""),
+    }
+    // A leader accepts an old position once it has reached that position's epoch and offset again.
+    if loss == Loss::Restore && world.profile.compacts_restored_logs && world.topic.logs[partition].epoch() <= old_epoch
+    {
+        while world.topic.logs[partition].epoch() < old_epoch {
+            world.topic.logs[partition].elect();
+        }
+        while world.topic.logs[partition].offsets.end < old_end + 3 {
+            produce_to(world, partition, false);
+        }
+        world.journal.count("epoch reused up to the old end", partition);
+    }
+    // The log may pass its old end before any writer sees it.
+    for _ in 0..world.random.pick(&[0, 0, 6]) {
+        produce_to(world, partition, false);
+    }
+    // The records that the writers would compare may be deleted by then too.
+    let World { random, journal, topic, profile, .. } = world;
+    if loss != Loss::Restore || random.one_in(4) {
+        return;
+    }
+    if profile.events.contains(&Event::Compaction) {
+        (0..3).for_each(|_| topic.compact(partition, random));
+        journal.count("restored log compacted", partition);
+    } else if profile.events.contains(&Event::Retention) {
+        let start = topic.delete_up_to(partition, end + random.within(1, 3));
+        journal.count("retention in a restored log", format_args!("{partition}: to {start}"));
+        if random.one_in(2) {
+            topic.logs[partition].elect();
+            journal.count("election", partition);
+        }
+    }
+}
+
+fn replace_last_epoch(world: &mut World, partition: usize) {
+    let log = &world.topic.logs[partition];
+    let (epoch, batches) = (log.last_batch_epoch(), log.batches_in_last_epoch());
+    if epoch == 0 || batches < 3 {
+        return;
+    }
+    let Some(end) = world.topic.truncate(partition, batches, Loss::Restore) else { return };
+    while world.topic.logs[partition].epoch() < epoch {
+        world.topic.logs[partition].elect();
+    }
+    (0..2).for_each(|_| produce_to(world, partition, false));
+    world.topic.logs[partition].elect();
+    world.topic.delete_up_to(partition, end + 1);
+    for event in ["truncation", "restore", "epoch replaced by a shorter one"] {
+        world.journal.count(event, format_args!("{partition}: at {end}"));
+    }
+}
+
+fn bring_back(world: &mut World) {
+    for partition in 0..world.topic.logs.len() {
+        let Some(ids) = world.topic.bring_back(partition, &mut world.random) else { continue };
+        let has_row = ids.iter().any(|id| world.lake.content().ids.contains(id));
+        let event = if has_row { "records with rows returned" } else { "lost records returned" };
+        let offsets = &world.topic.logs[partition].offsets;
+        world.journal.count(event, format_args!("{partition}: {ids:?}, with the log at {offsets:?}"));
+    }
+}
+
 pub(super) fn cause(world: &mut World, event: Event) {
     let partition = any_partition(world);
     let World { random, journal, topic, .. } = world;
@@ -109,20 +182,9 @@ pub(super) fn cause(world: &mut World, event: Event) {
             let start = topic.delete_oldest(partition, random);
             journal.count("retention", format_args!("{partition}: to {start}"));
         }
-        Event::Divergence(loss) => {
-            if let Some(end) = topic.truncate(partition, random.pick(&[1, 2, 4, 8]), loss) {
-                journal.count("truncation", format_args!("{partition}: to {end}"));
-                match loss {
-                    Loss::Election => {}
-                    Loss::OldLeader => journal.count("old leader elected", ""),
-                    Loss::Restore => journal.count("restore", ""),
-                }
-                // The log may pass its old end before any writer sees it.
-                for _ in 0..random.pick(&[0, 0, 6]) {
-                    produce_to(world, partition, false);
-                }
-            }
-        }
+        Event::Divergence(loss) => diverge(world, partition, loss),
+        Event::ReplacedEpoch => replace_last_epoch(world, partition),
+        Event::Return => bring_back(world),
         Event::Recreation if random.one_in(4) => {
             topic.recreate(random.within(1, 3));
             journal.count("topic recreated", "");

@@ -279,13 +279,15 @@ impl History {
             if !world.has_faults {
                 let mut numbers = advice.split([':', '=']).skip(1).map_while(|word| word.parse::<i64>().ok());
                 let (partition, from) = numbers.next().zip(numbers.next()).expect("a partition and an offset");
+                let highest = advice.split("at most ").nth(1).and_then(|text| text.split(';').next()?.parse().ok());
                 let (lake, checker) = world.split();
                 let resume = Resume {
                     partition: partition as i32,
                     from,
-                    to: checker.first_lacking(lake.content(), partition as i32).min(from),
+                    to: checker.first_lacking(lake.content(), partition as i32).min(highest.expect("an offset")),
                 };
-                world.journal.count("resume", format_args!("{resume:?}"));
+                let event = if resume.to > from { "resume behind returned records" } else { "resume" };
+                world.journal.count(event, format_args!("{resume:?}"));
                 self.resumes.push(resume);
                 self.writers[index] = None;
             }

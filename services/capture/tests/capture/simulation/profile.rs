@@ -43,6 +43,10 @@ pub(super) enum Event {
     /// A restore continues without some records in the middle of a log.
     GiveUp,
     Divergence(Loss),
+    /// Another unclean election or restore brings lost records back.
+    Return,
+    /// A restore loses the last epoch, a shorter one gets its number, and retention deletes that one's first record.
+    ReplacedEpoch,
     Recreation,
     /// A copy with the same records and another id replaces the topic.
     Mirror,
@@ -66,6 +70,9 @@ pub(super) struct Profile {
     pub(super) duration_ms: i64,
     /// An event is in the list several times if it is more frequent.
     pub(super) events: Vec<Event>,
+    /// Compaction can remove all records whose hashes a position has. A restore then shows only in the stored epochs and in
+    /// later timestamps, so these histories forget no epoch, and their timestamps ascend.
+    pub(super) compacts_restored_logs: bool,
     /// One of this many changes fails, and a fifth as many reads do.
     pub(super) failure_odds: i64,
     /// A writer is paused at one of this many awaits around a change, and is killed half as often.
@@ -83,12 +90,19 @@ impl Profile {
             6 => Target::Files(FileFormat::JsonLines),
             _ => Target::RacyCatalog,
         };
-        // A copy and a restored log are recognised by their records, so these must still exist.
         let [election, old_leader, restore] = [Loss::Election, Loss::OldLeader, Loss::Restore].map(Event::Divergence);
-        let losses: &[Event] = match random.within(0, 6) {
-            0 => &[Event::Mirror, election],
-            2 => &[Event::GiveUp, Event::GiveUp, Event::Retention],
-            1 => &[restore, restore, election, Event::Election, Event::Recreation],
+        // A quarter of the histories consist mostly of restores that deletions hide, and of records that return.
+        let losses: &[Event] = match (seed / SEED_CYCLE % 10, random.within(0, 6)) {
+            (5, 0..=2) => &[restore, restore, restore, Event::Retention, Event::Retention, Event::Return],
+            (5, _) => &[restore, restore, restore, Event::Compaction, Event::Compaction, Event::Election],
+            (6, 0 | 1) => &[restore, restore, election, Event::Return, Event::Return, Event::Return],
+            (6, 2) => &[election, old_leader, Event::Return, Event::Return, Event::Retention, Event::Compaction],
+            (6, _) => &[election, election, election, Event::Return, Event::Return, Event::Compaction],
+            (9, 0..=2) => &[Event::ReplacedEpoch, Event::ReplacedEpoch, Event::ReplacedEpoch, Event::Election],
+            // A copy is recognised by its last records, so these must still exist.
+            (_, 0) => &[Event::Mirror, election],
+            (_, 1) => &[restore, restore, election, Event::Election, Event::Recreation],
+            (_, 2) => &[Event::GiveUp, Event::GiveUp, Event::Retention],
             _ => &[Event::Compaction, Event::Retention, election, old_leader, Event::Recreation],
         };
         let faults = [Event::NewPartition, Event::Election, Event::Outage, Event::ClockChange, Event::LongPause];
@@ -101,6 +115,9 @@ impl Profile {
         if is_latest && events.contains(&Event::Compaction) {
             events.extend([Event::Compaction; 5].into_iter().chain([Event::Absence]));
         }
+        // The checker takes the order of a key's records from their ids, which a returning record would contradict.
+        events.retain(|event| !is_latest || *event != Event::Return);
+        let compacts_restored_logs = events.contains(&restore) && events.contains(&Event::Compaction);
         // The files of a racing commit and of its base must outlive the commits that it overwrites.
         let is_racy = target == Target::RacyCatalog;
         let table = odradek_capture_iceberg::Limits {
@@ -129,11 +146,12 @@ impl Profile {
                 commit_keys: if is_latest { random.pick(&[3, 1000]) } else { 1 },
                 scan_pause: 2 * INTERVAL,
                 kept_claims: random.pick(&[1, 1, 3]),
-                kept_epochs: random.pick(&[1, 4, 4]),
+                kept_epochs: if compacts_restored_logs { 100 } else { random.pick(&[1, 4, 4]) },
                 table,
             },
             duration_ms: random.within(30_000, 90_000),
             events,
+            compacts_restored_logs,
             failure_odds: random.pick(&[6, 15, 100]),
             pause_odds: random.pick(&[20, 60, 300]),
             bug: None,

@@ -49,8 +49,10 @@ pub(super) struct Record {
     pub(super) key: Option<String>,
     pub(super) value: Value,
     pub(super) is_committed: bool,
-    /// Whether another batch had this offset before a truncation.
+    /// Whether another batch had this offset before a truncation, or may have had it while this record was lost.
     pub(super) reuses_offset: bool,
+    /// Whether it was lost, and has come back.
+    pub(super) has_returned: bool,
     pub(super) removal: Option<Removal>,
 }
 
@@ -63,6 +65,14 @@ struct Batch {
     records: Vec<usize>,
 }
 
+/// The end of a log that a truncation has removed. The former leader, or a newer copy of the volumes, still has it.
+struct Branch {
+    start: i64,
+    batches: Vec<Batch>,
+    epoch_starts: Vec<i64>,
+    open_transaction: Option<i64>,
+}
+
 #[derive(Default)]
 pub(super) struct Log {
     pub(super) offsets: Range<i64>,
@@ -72,6 +82,8 @@ pub(super) struct Log {
     /// The first offset of each leader epoch after 0, which is its index plus one.
     epoch_starts: Vec<i64>,
     open_transaction: Option<i64>,
+    /// Each of them continues a part of `batches`.
+    lost_branches: Vec<Branch>,
 }
 
 pub(super) struct Topic {
@@ -97,8 +109,20 @@ impl Log {
         self.open_transaction.unwrap_or(self.offsets.end)
     }
 
+    pub(super) fn epoch(&self) -> i32 {
+        self.epoch_starts.len() as i32
+    }
+
+    pub(super) fn last_batch_epoch(&self) -> i32 {
+        self.batches.last().map_or(0, |batch| batch.epoch)
+    }
+
+    pub(super) fn batches_in_last_epoch(&self) -> usize {
+        self.batches.iter().filter(|batch| batch.epoch == self.last_batch_epoch()).count()
+    }
+
     fn push(&mut self, length: i64, transaction: Option<i64>, marker: Option<ControlRecord>, records: Vec<usize>) {
-        let (offsets, epoch) = (self.offsets.end..self.offsets.end + length, self.epoch_starts.len() as i32);
+        let (offsets, epoch) = (self.offsets.end..self.offsets.end + length, self.epoch());
         self.offsets.end = offsets.end;
         self.highest_end = self.highest_end.max(offsets.end);
         self.batches.push(Batch { offsets, epoch, transaction, marker, records });
@@ -187,6 +211,7 @@ impl Topic {
             value,
             is_committed: !is_transactional,
             reuses_offset: offset < log.highest_end,
+            has_returned: false,
             removal: None,
         }));
         let transaction = is_transactional.then(|| *log.open_transaction.get_or_insert(first));
@@ -248,11 +273,67 @@ impl Topic {
 
     /// Moves the log start, possibly into a batch, and returns it.
     pub(super) fn delete_oldest(&mut self, partition: usize, random: &mut Random) -> i64 {
+        self.delete_up_to(partition, self.logs[partition].stable_end() - random.within(0, 4))
+    }
+
+    pub(super) fn delete_up_to(&mut self, partition: usize, offset: i64) -> i64 {
         let log = &mut self.logs[partition];
-        let start = log.offsets.start.max(log.stable_end() - random.within(0, 4));
+        let start = log.offsets.start.max(offset.min(log.stable_end()));
         log.offsets.start = start;
         self.remove(partition, Removal::Retention, |record| record.offset < start);
         start
+    }
+
+    /// Whether a replica can have only those of these batches that are before `end`.
+    fn can_end(&self, batches: &[Batch], log_start: i64, end: i64) -> bool {
+        let (kept, lost) = batches.split_at(batches.partition_point(|batch| batch.offsets.start < end));
+        // A replica's log ends with a batch, even if its compaction has emptied that. This model has no empty batches.
+        let is_compacted = |last: &Batch| {
+            last.marker.is_none() && last.records.last().is_none_or(|id| self.records[*id].offset + 1 < end)
+        };
+        (end <= log_start || !kept.last().is_some_and(is_compacted))
+            && !lost.iter().any(|batch| batch.transaction.is_some_and(|first| first < end))
+    }
+
+    fn cut_branch(&mut self, partition: usize, start: i64) {
+        let log = &mut self.logs[partition];
+        let batches = log.batches.split_off(log.batches.partition_point(|batch| batch.offsets.start < start));
+        for id in batches.iter().flat_map(|batch| &batch.records) {
+            self.records[*id].removal = Some(Removal::Truncation);
+        }
+        let open_transaction = log.open_transaction.take_if(|first| *first >= start);
+        log.lost_branches.push(Branch { start, batches, epoch_starts: log.epoch_starts.clone(), open_transaction });
+        log.lost_branches.retain(|branch| branch.start <= start && !branch.batches.is_empty());
+        (log.offsets.end, log.has_lost_batches) = (start, true);
+    }
+
+    /// Elects a replica that has all or a part of a lost branch. Returns the ids of the records that are back in the log.
+    pub(super) fn bring_back(&mut self, partition: usize, random: &mut Random) -> Option<Vec<usize>> {
+        let log = &self.logs[partition];
+        let index = log.lost_branches.len().checked_sub(random.pick(&[1, 1, 2]))?;
+        let Branch { start, batches, .. } = &log.lost_branches[index];
+        let end = batches[batches.len().checked_sub(random.pick(&[1, 1, 2]))?].offsets.end;
+        let log_start = log.offsets.start;
+        (end >= log_start && self.can_end(batches, log_start, end) && self.can_end(&log.batches, log_start, *start))
+            .then_some(())?;
+        let mut branch = self.logs[partition].lost_branches.remove(index);
+        self.cut_branch(partition, branch.start);
+        let log = &mut self.logs[partition];
+        branch.batches.retain(|batch| batch.offsets.start < end);
+        let ids = Vec::from_iter(branch.batches.iter().flat_map(|batch| batch.records.clone()));
+        for id in &ids {
+            let record = &mut self.records[*id];
+            (record.removal, record.reuses_offset, record.has_returned) = (None, true, true);
+        }
+        log.batches.extend(branch.batches);
+        log.offsets.end = end;
+        log.open_transaction = log.open_transaction.or(branch.open_transaction.filter(|first| *first < end));
+        branch.epoch_starts.resize(branch.epoch_starts.len().max(log.epoch_starts.len()), end);
+        log.epoch_starts = branch.epoch_starts;
+        log.elect();
+        self.connection += 1;
+        self.remove(partition, Removal::Retention, |record| record.offset < log_start);
+        Some(ids)
     }
 
     /// An unclean election, or a restore. Returns the new end, or `None` if that end would change the outcome of a transaction.
@@ -265,23 +346,9 @@ impl Topic {
             (kept > 0 && !log.has_lost_batches).then_some(())?;
         }
         let end = log.batches[kept].offsets.start;
-        // A replica's log ends with a batch, even if its compaction has emptied that. This model has no empty batches.
-        let is_compacted = |last: &Batch| {
-            last.marker.is_none() && last.records.last().is_none_or(|id| self.records[*id].offset + 1 < end)
-        };
-        if self.reuses_keys && log.batches[..kept].last().is_some_and(is_compacted) {
-            return None;
-        }
-        if end < log.offsets.start
-            || log.batches[kept..].iter().any(|batch| batch.transaction.is_some_and(|first| first < end))
-        {
-            return None;
-        }
-        self.remove(partition, Removal::Truncation, |record| record.offset >= end);
+        (end >= log.offsets.start && self.can_end(&log.batches, log.offsets.start, end)).then_some(())?;
+        self.cut_branch(partition, end);
         let log = &mut self.logs[partition];
-        log.batches.truncate(kept);
-        (log.offsets.end, log.open_transaction) = (end, log.open_transaction.filter(|first| *first < end));
-        log.has_lost_batches = true;
         let newest = log.epoch_starts.len();
         if cause != Loss::Election {
             log.epoch_starts.retain(|start| *start < end);
@@ -337,7 +404,7 @@ impl Topic {
         if offset < log.offsets.start {
             return PartitionRead::OutOfRange;
         }
-        if last_epoch > Some(log.epoch_starts.len() as i32) {
+        if last_epoch > Some(log.epoch()) {
             return PartitionRead::OutOfRange;
         }
         if let Some((epoch, end_offset)) = last_epoch.map(|epoch| log.end_of(epoch))
