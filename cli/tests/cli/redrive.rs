@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::ensure;
 use odradek_client_tests::transactional::TransactionalProducer;
-use odradek_harness::{TIMEOUT, eventually};
+use odradek_harness::{TIMEOUT, eventually, wait_until};
 use serde_json::{Value, json};
 
 use crate::assert_has;
@@ -174,6 +174,29 @@ fn the_console_shows_masked_letters_and_redrives_their_stored_content() {
     let page = console.get(PAGE, NOTHING).body;
     assert!(page.contains("&lt;ada&gt;") && !page.contains("&lt;bob&gt;") && !page.contains("pin-"), "{page}");
     assert_eq!(dev.ok(&["consume", "t", "--queue=q", "-e"]), "pin-2\n");
+}
+
+#[test]
+fn the_console_redrives_into_a_mirrored_topic_only_after_its_failover() {
+    let (source, dev) = (Dev::start(&[]), start(&[]));
+    source.ok(&["topic", "create", "t", "--partitions=3"]);
+    source.ok_with(&["produce", "t", "-p0"], b"job\n");
+    dev.ok(&["mirror", "create", "old", "--source", source.bootstrap(), "--topic=t", "--no-groups"]);
+    wait_until("the job is copied", || dev.ok(&["mirror", "describe", "old"]).contains("has caught up"));
+    work(&dev, &["-n1", "--acknowledge=reject"]);
+    await_jobs(&dev, [0, 0, 0, 1]);
+    let config = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(config.path(), format!("bootstrap.servers={}\n", dev.bootstrap())).unwrap();
+    let console = Console::start(config.path(), &["--allow-changes"], Stdio::null());
+    let page = || console.get("/group/dead-letters?name=q", NOTHING).body;
+    let submit = || console.post("/group/redrive?name=q", NOTHING, "filter=").status;
+
+    assert_has(&page(), "topic t is mirrored");
+    assert!(!page().contains("Redrive all letters"));
+    assert_eq!(submit(), 409);
+    dev.ok(&["mirror", "failover", "old", "--yes"]);
+    assert_has(&page(), "Redrive all letters");
+    assert_eq!(submit(), 303);
 }
 
 #[test]

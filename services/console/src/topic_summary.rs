@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 //! The line beside the name of a topic, on each of its tabs.
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use maud::{Html, html};
@@ -7,7 +8,7 @@ use odradek_admin::overview::{Survey, TopicSummary};
 use odradek_admin::settings::{Setting, topic_settings};
 use odradek_admin::{Error, topic_name};
 use odradek_client::Client;
-use odradek_model::MIRROR_SOURCE_SETTING;
+use odradek_model::{MIRROR_SOURCE_SETTING, TopicName};
 use tokio::time::timeout;
 
 use crate::html::badge;
@@ -31,8 +32,7 @@ pub(crate) async fn read(client: &mut Client, name: &str) -> Summary {
         parts.extend(sizes(&summary));
         let settings = topic_settings(client, &topic).await?;
         parts.extend(cleanup(&settings));
-        let source = settings.iter().find(|setting| setting.name == MIRROR_SOURCE_SETTING);
-        is_mirrored = source.and_then(|setting| setting.value.as_deref()).is_some_and(|id| !id.is_empty());
+        is_mirrored = has_source(&settings);
         Ok::<_, Error>(())
     };
     let _ = timeout(TIMEOUT, Box::pin(read)).await;
@@ -43,6 +43,25 @@ pub(crate) async fn read(client: &mut Client, name: &str) -> Summary {
         span #topic-summary { (parts.join(" · ")) }
     };
     Summary { line, is_mirrored }
+}
+
+/// A topic of a queue that a mirror is known to keep read-only.
+pub(crate) async fn mirrored_topic_of_queue(client: &mut Client, group: &str) -> Option<TopicName> {
+    let search = async {
+        let partitions = client.share_start_offsets(group).await.ok()?.into_keys();
+        for topic in partitions.map(|partition| partition.topic).collect::<BTreeSet<_>>() {
+            if topic_settings(client, &topic).await.is_ok_and(|settings| has_source(&settings)) {
+                return Some(topic);
+            }
+        }
+        None
+    };
+    timeout(TIMEOUT, Box::pin(search)).await.ok()?
+}
+
+fn has_source(settings: &[Setting]) -> bool {
+    let source = settings.iter().find(|setting| setting.name == MIRROR_SOURCE_SETTING);
+    source.and_then(|setting| setting.value.as_deref()).is_some_and(|id| !id.is_empty())
 }
 
 fn sizes(topic: &TopicSummary) -> Vec<String> {

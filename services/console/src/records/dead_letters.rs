@@ -31,6 +31,7 @@ use crate::problem::Problem;
 use crate::routes::{Operation, Routes};
 use crate::session::Caller;
 use crate::state::Console;
+use crate::topic_summary::mirrored_topic_of_queue;
 use crate::{change_log, format, urls};
 
 /// Rows of the list, and bytes of each key and value in it: together less than 100 KB.
@@ -131,6 +132,10 @@ async fn page(
         }
     };
     let (topic, peeked) = read(&console, &reads, &caller, name.to_owned(), filter).await?;
+    let redrive = match mirrored_topic_of_queue(&mut *caller.client().await?, name).await {
+        Some(topic) => html! { p { "No redrive is possible: " bdi { (read_only_reason(&topic)) } "." } },
+        None => redrive_form(&console, &selection),
+    };
     Ok(page.body(html! {
         div.stack {
             p { "These failed jobs wait in " (link(&urls::topic(&topic), &topic)) " for a redrive." }
@@ -143,7 +148,7 @@ async fn page(
                 (table(&peeked.records).partial(peeked.has_more))
             }
             @if peeked.has_more { p.muted { "The topic holds further records that this page has not examined." } }
-            @if !peeked.records.is_empty() { (section("Redrive", redrive_form(&console, &selection))) }
+            @if !peeked.records.is_empty() { (section("Redrive", redrive)) }
         }
     }))
 }
@@ -178,6 +183,10 @@ fn table(letters: &[PeekedJob]) -> Table<'static> {
             content::inline(Content::value(record).as_ref()),
         ]
     }))
+}
+
+fn read_only_reason(topic: &TopicName) -> String {
+    format!("the queue's topic {topic} is mirrored, and stays read-only until its promotion or failover")
 }
 
 fn redrive_form(console: &Console, selection: &LetterSelection) -> Html {
@@ -223,6 +232,9 @@ async fn send_letters(console: &Console, caller: &Caller, name: &str, filter: Fi
     let mut client = caller.dedicated_client().await?;
     let planned = async {
         let backlog = Backlog::find(&mut client, name).await?;
+        if let Some(topic) = mirrored_topic_of_queue(&mut client, name).await {
+            return Err(Problem::conflict(read_only_reason(&topic)));
+        }
         let request = RedriveRequest {
             filter,
             mask: console.mask(caller, &backlog.topic),
