@@ -10,7 +10,7 @@ use odradek_records::TransactionMarker;
 use uuid::Uuid;
 
 use super::consumer_script::{self, Topics, topic_id};
-use super::share_groups::{World, heartbeat};
+use super::share_groups::{World, commit_without_member, heartbeat};
 use super::streams_script;
 use crate::{
     ChangeShareOffsets, CopyOffsets, DeleteGroup, FetchedOffset, GroupError, GroupRequest, GroupResponse,
@@ -67,15 +67,7 @@ fn copy(offsets: &[Offset]) -> CopyOffsets {
 }
 
 fn commit(offsets: &[Offset]) -> OffsetCommit {
-    OffsetCommit {
-        group_id: "g".into(),
-        generation_id: -1,
-        member_id: "".into(),
-        group_instance_id: None,
-        retention_time_ms: -1,
-        knows_group_id_not_found: true,
-        topics: topics(offsets),
-    }
+    commit_without_member(topics(offsets))
 }
 
 fn copy_starts(offsets: &[Offset]) -> ChangeShareOffsets {

@@ -225,6 +225,18 @@ impl World {
     }
 }
 
+pub(super) fn commit_without_member(topics: Vec<TopicCommit>) -> OffsetCommit {
+    OffsetCommit {
+        group_id: "g".into(),
+        generation_id: -1,
+        member_id: "".into(),
+        group_instance_id: None,
+        retention_time_ms: -1,
+        knows_group_id_not_found: true,
+        topics,
+    }
+}
+
 pub(super) fn heartbeat(member: &str, member_epoch: i32) -> ShareHeartbeat {
     ShareHeartbeat {
         group_id: "g".into(),
@@ -569,15 +581,7 @@ fn heartbeats_are_checked_against_epochs_and_limits() {
 #[test]
 fn a_group_has_either_committed_offsets_or_share_state() {
     let partitions = vec![PartitionCommit { partition: 0, offset: 1, leader_epoch: -1, metadata: None }];
-    let commit = OffsetCommit {
-        group_id: "g".into(),
-        generation_id: -1,
-        member_id: "".into(),
-        group_instance_id: None,
-        retention_time_ms: -1,
-        knows_group_id_not_found: true,
-        topics: vec![TopicCommit { topic: "t".into(), topic_id: topic_id("1"), partitions }],
-    };
+    let commit = commit_without_member(vec![TopicCommit { topic: "t".into(), topic_id: topic_id("1"), partitions }]);
     let (mut world, refused) = (World::new(), Some(GroupError::GroupIdNotFound));
     assert_eq!(
         [world.ask(commit.clone()), world.ask(heartbeat("a", 0)), world.ask(reset(&[0]))],
