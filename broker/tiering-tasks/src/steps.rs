@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use odradek_log::LeaderEpochs;
 use odradek_model::{BrokerEpoch, BrokerId, BucketState, LeaderEpoch, LocalStart, Offset, TopicId, TopicIdPartition};
+use odradek_partition::{Isolation, OffsetSpec};
 use odradek_peers::PeerLane;
 use odradek_platform::threads::on_blocking_thread;
 use odradek_replication_tasks::{Replica, TieredFacts};
@@ -302,6 +303,8 @@ fn note_end(
         let state = partition.bucket_state().filter(|_| !partition.is_closed())?;
         let end = partition.leadership().filter(|led| led.leader_epoch == epoch).map(|_| partition.log_end_offset())?;
         let (end, stable) = if replica.settings().mirror_phase.has_source_producers() {
+            // A new leader's high watermark may lie below records that consumers have read already (KIP-207).
+            partition.view(None).ok()?.list_offset(OffsetSpec::Latest, Isolation::ReadCommitted).ok()?;
             // An unreachable source may never end its transaction. All that the log has compacted was stable once.
             let stable = partition.last_stable_offset().max(replica.compacted_end()).min(end);
             (stable, stable)
