@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use odradek_client::{ClientConfig, Connection, Error, Sasl, ScramMechanism, SecurityFailure, Tls};
-use odradek_mirroring_tasks::{PortFuture, SourceConnection, SourceError, SourceNetwork};
+use odradek_mirroring_tasks::{Admission, PortFuture, SourceConnection, SourceError, SourceNetwork};
 use odradek_model::{MirrorSource, SourceAuthentication};
 use odradek_platform::threads::on_blocking_thread;
 use odradek_security::source_credentials::SourceCredentials;
@@ -152,14 +152,15 @@ impl SourceConnection for TcpSourceConnection {
         self.connection.is_open()
     }
 
-    fn exchange(
-        &mut self,
+    fn exchange<'a>(
+        &'a mut self,
         request: Bytes,
         max_bytes: usize,
         timeout: Duration,
-    ) -> PortFuture<'_, Result<Bytes, SourceError>> {
+        admit: Admission<'a>,
+    ) -> PortFuture<'a, Result<Bytes, SourceError>> {
         Box::pin(async move {
-            let response = self.connection.call_frame(request, timeout, max_bytes).await;
+            let response = self.connection.call_frame(request, timeout, max_bytes, admit).await;
             let address = &self.address;
             response.map_err(|cause: ClientError| {
                 SourceError::Unavailable(format!("cannot reach broker {address}: {cause}"))

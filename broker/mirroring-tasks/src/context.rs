@@ -25,13 +25,13 @@ use crate::source::Source;
 /// The intervals of a mirror. Only the simulation changes them.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct MirrorTimings {
-    /// Between two listings of the source's topics.
+    /// Between two listings of the source's topics. A source with many partitions is listed up to three times as rarely.
     pub discovery: Duration,
     /// Between two copies of the topics' settings.
     pub settings: Duration,
     /// Between two copies of the groups' offsets.
     pub groups: Duration,
-    /// Between two copies of the start offsets of share groups, each of which is a reset.
+    /// Between two copies of the start offsets of share groups, each of which is a reset, and of unchanged offsets.
     pub share_groups: Duration,
     /// How long records stay after the source has deleted them, since the copied groups may still need them.
     pub deletion_delay: Duration,

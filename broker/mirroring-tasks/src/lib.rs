@@ -19,4 +19,4 @@ mod worker;
 
 pub use context::{MirrorCounters, MirrorOptions, MirrorParts, MirrorTimings};
 pub use mirrors::Mirrors;
-pub use ports::{MirroredGroups, MirroredLogs, PortFuture, SourceConnection, SourceError, SourceNetwork};
+pub use ports::{Admission, MirroredGroups, MirroredLogs, PortFuture, SourceConnection, SourceError, SourceNetwork};

@@ -6,14 +6,15 @@
 
 mod discovery;
 mod groups;
+mod hidden_offsets;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
 use odradek_metadata::{AdvanceMirror, Image, MirrorImage, MirrorState, MirrorStep};
-use odradek_mirroring::{PartitionReport, Problem, Progress, Reason, SyncPoint, copied_topics};
-use odradek_model::{BrokerId, MonotonicTime, TopicId, TopicIdPartition};
+use odradek_mirroring::{PartitionReport, Problem, Progress, Reason, Reports, SyncPoint, copied_topics};
+use odradek_model::{BrokerId, MonotonicTime, TopicId};
 use odradek_peers::PeerLane;
 use odradek_platform::task_set::TaskSet;
 use odradek_wire::messages::{MirrorDescription, MirrorProblem, MirroredGroupDescription, MirroredTopicDescription};
@@ -46,6 +47,8 @@ struct State {
     has_polled: bool,
     /// Whether the source was asked for its topics, with or without success.
     has_discovered: bool,
+    /// The pause between two regular listings, which grows with their size.
+    listing_pause: Duration,
     source_problem: Option<Problem>,
     topic_problems: BTreeMap<String, Problem>,
     groups: Vec<MirroredGroupDescription>,
@@ -87,6 +90,7 @@ impl Planner {
             partition_problems: BTreeMap::new(),
             has_polled: false,
             has_discovered: mirror.spec.is_paused,
+            listing_pause: timings.discovery,
             source_problem: None,
             topic_problems: BTreeMap::new(),
             groups: Vec::new(),
@@ -173,8 +177,7 @@ impl Planner {
         let mut pause = SHORT_PAUSE;
         loop {
             let (polled, polled_ms) = (self.context.now(), self.context.parts.clock.now_ms());
-            let reports = self.collect_reports().await;
-            let (steps, sync_point, is_awaited) = self.take_reports(reports, polled);
+            let (steps, sync_point, is_awaited) = self.take_reports(&self.collect_reports().await, polled);
             self.polls.send_replace(());
             let has_steps = !steps.is_empty();
             for (step, result) in steps.iter().zip(self.advance(steps.clone()).await) {
@@ -200,7 +203,7 @@ impl Planner {
                 (stored, stored_topics) = (polled, point.topics);
             }
             // A report takes time for each partition, so the polls become rare unless something is about to end.
-            let longest = if is_awaited { SHORT_PAUSE } else { timings.discovery * 2 };
+            let longest = if is_awaited { SHORT_PAUSE } else { self.state.lock().listing_pause * 2 };
             pause = if has_steps { SHORT_PAUSE } else { pause * 2 }.min(longest);
             tokio::select! {
                 biased;
@@ -216,10 +219,11 @@ impl Planner {
     }
 
     /// The reports of all brokers that respond in time, and that work with the current settings.
-    async fn collect_reports(&self) -> Vec<PartitionProgress> {
+    async fn collect_reports(&self) -> Vec<MirrorProgressResponse> {
         let (image, mirror) = self.current();
         let partitions = copied_topics(&image, &mirror).flat_map(|(topic, _)| topic.partitions.iter());
-        let leaders: BTreeSet<BrokerId> = partitions.filter_map(|partition| partition.leader).collect();
+        let mut leaders = BTreeSet::<BrokerId>::new();
+        leaders.extend(partitions.filter_map(|partition| partition.leader));
         let mut calls = TaskSet::default();
         for leader in leaders {
             let (context, worker) = (Arc::clone(&self.context), self.worker.clone());
@@ -233,9 +237,9 @@ impl Planner {
         }
         let mut reports = Vec::new();
         while let Some(response) = calls.join_next().await {
-            let response =
-                response.expect("a call does not panic").filter(|response| response.revision == mirror.revision);
-            reports.extend(response.into_iter().flat_map(|response| response.partitions));
+            reports.extend(
+                response.expect("a call does not panic").filter(|response| response.revision == mirror.revision),
+            );
         }
         reports
     }
@@ -243,17 +247,23 @@ impl Planner {
     /// Returns the steps, the sync point, and whether a user is waiting for a check or a promotion.
     fn take_reports(
         &self,
-        received: Vec<PartitionProgress>,
+        received: &[MirrorProgressResponse],
         polled: MonotonicTime,
     ) -> (Vec<MirrorStep>, Option<SyncPoint>, bool) {
         let (image, mirror) = self.current();
-        let (mut reports, mut problems) = (BTreeMap::new(), BTreeMap::<TopicId, Vec<MirrorProblem>>::new());
-        for progress in received {
-            let key = TopicIdPartition { topic: TopicId(progress.topic_id), partition: progress.partition };
-            if image.partition(key).is_some_and(|partition| partition.leader_epoch == progress.leader_epoch) {
-                reports.insert(key, report_of(&progress));
-                if !progress.problems.is_empty() {
-                    problems.entry(key.topic).or_default().extend(progress.problems);
+        let (mut reports, mut problems) = (Reports::new(), BTreeMap::<TopicId, Vec<MirrorProblem>>::new());
+        let of_one_topic = |one: &PartitionProgress, next: &PartitionProgress| one.topic_id == next.topic_id;
+        for partitions in received.iter().flat_map(|response| response.partitions.chunk_by(of_one_topic)) {
+            let Some(topic) = image.topic_by_id(TopicId(partitions[0].topic_id)) else { continue };
+            let reports = reports.entry(topic.id).or_insert_with(|| vec![None; topic.partitions.len()]);
+            for progress in partitions {
+                let Ok(index) = usize::try_from(progress.partition) else { continue };
+                if topic.partitions.get(index).is_some_and(|partition| partition.leader_epoch == progress.leader_epoch)
+                {
+                    reports[index] = Some(report_of(progress));
+                    if !progress.problems.is_empty() {
+                        problems.entry(topic.id).or_default().extend_from_slice(&progress.problems);
+                    }
                 }
             }
         }
@@ -269,7 +279,7 @@ impl Planner {
             state.shown_sync_point = at.map(|at| SyncPoint { at, topics: point.topics.clone() });
         }
         (state.sync_point, state.partition_problems, state.has_polled) = (sync_point.clone(), problems, true);
-        if state.progress.awaits_groups() {
+        if state.progress.awaiting_groups().next().is_some() {
             self.wake_groups.notify_one();
             self.wake_discovery.notify_one();
         }

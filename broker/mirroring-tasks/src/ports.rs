@@ -17,6 +17,9 @@ use odradek_wire::private::{CopyOffsetsRequest, CopyOffsetsResponse};
 /// The result of a call through a port.
 pub type PortFuture<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
 
+/// Takes the size of a response, and waits until there is memory for it.
+pub type Admission<'a> = Box<dyn FnOnce(usize) -> PortFuture<'a, ()> + Send + 'a>;
+
 /// Why a connection to the source has failed. The text names the cause, and must not contain a credential.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum SourceError {
@@ -46,26 +49,28 @@ pub trait SourceConnection: Send {
     fn is_open(&mut self) -> bool;
 
     /// Sends the frame of a request and returns the frame of its response, both without their sizes. The response may have at
-    /// most `max_bytes`. The timeout begins again while a large response keeps arriving. After an error or a cancellation, the
-    /// connection must not be used again.
-    fn exchange(
-        &mut self,
+    /// most `max_bytes`, and is read only after `admit` has ended. The timeout begins again then, and while a large response keeps
+    /// arriving. After an error or a cancellation, the connection must not be used again.
+    fn exchange<'a>(
+        &'a mut self,
         request: Bytes,
         max_bytes: usize,
         timeout: Duration,
-    ) -> PortFuture<'_, Result<Bytes, SourceError>>;
+        admit: Admission<'a>,
+    ) -> PortFuture<'a, Result<Bytes, SourceError>>;
 }
 
 /// The operations on a leader's log that may need tiered storage. Each of them ends within a minute, and each error is a
 /// sentence for the mirror's status.
 pub trait MirroredLogs: Send + Sync + fmt::Debug {
-    /// The header of the log's last batch, apart from the empty batches without a producer that fill gaps. `None` means that
-    /// the log certainly has no such batch at or above its log start. Fails if the replica does not lead in this epoch, or if the
-    /// batch is damaged or cannot be read from the bucket yet.
+    /// The header of the log's last batch that begins below `end`, apart from the empty batches without a producer that fill gaps.
+    /// `None` means that the log certainly has no such batch at or above its log start. Fails if the replica does not lead in this
+    /// epoch, or if the batch is damaged or cannot be read from the bucket yet.
     fn last_batch<'a>(
         &'a self,
         replica: &'a Arc<Replica>,
         leader_epoch: LeaderEpoch,
+        end: Offset,
     ) -> PortFuture<'a, Result<Option<BatchHeader>, String>>;
 
     /// Raises the log start to `offset`, as DeleteRecords does, but whatever the cleanup policy is. It succeeds once all live

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 //! Sends requests to the brokers of a source, and turns each failure into a [`Problem`]. Responses are untrusted.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -14,9 +14,10 @@ use odradek_wire::messages::{
 };
 use odradek_wire::private::PeerRequest;
 use odradek_wire::{ApiKey, ErrorCode, Text, frame};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::timeout;
 
-use crate::ports::{SourceConnection, SourceError, SourceNetwork};
+use crate::ports::{Admission, SourceConnection, SourceError, SourceNetwork};
 
 /// The time for TCP, TLS and SASL together.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(15);
@@ -25,7 +26,10 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(15);
 /// The largest response other than Fetch. Metadata for 200,000 partitions has about 10 MB.
 const MAX_RESPONSE_BYTES: usize = 32 << 20;
 /// The largest Fetch response: the requested size, or one batch that came in one request.
-const MAX_FETCH_RESPONSE_BYTES: usize = frame::MAX_REQUEST_SIZE + (16 << 20);
+pub(crate) const MAX_FETCH_RESPONSE_BYTES: usize = frame::MAX_REQUEST_SIZE + (16 << 20);
+/// A response up to this size needs no share of a budget, so a backlog never delays the idle brokers' partitions. One from each of
+/// [`MAX_SOURCE_BROKERS`] takes 64 MiB.
+const SMALL_RESPONSE_BYTES: usize = 256 << 10;
 /// The most brokers of a source. Each of them may get a connection from each of our brokers.
 const MAX_SOURCE_BROKERS: usize = 256;
 /// How many of the advertised brokers are asked for metadata after the configured addresses have failed.
@@ -45,7 +49,7 @@ impl Source {
         let late = || SourceError::Unavailable(format!("no connection within {} s", CONNECT_TIMEOUT.as_secs()));
         let connected = timeout(CONNECT_TIMEOUT, network.connect(address, source, credentials)).await;
         let inner = connected.unwrap_or_else(|_| Err(late())).map_err(|error| problem_of(address, error))?;
-        Ok(Connection { inner, address: address.to_owned(), correlation_id: 0 })
+        Ok(Connection { inner, address: address.to_owned(), correlation_id: 0, budget: None, reservation: None })
     }
 }
 
@@ -83,9 +87,23 @@ pub(crate) struct Connection {
     inner: Box<dyn SourceConnection>,
     address: String,
     correlation_id: i32,
+    /// Has a permit for each byte that the large responses of several connections may take together.
+    budget: Option<Arc<Semaphore>>,
+    /// The share of the last response.
+    reservation: Option<OwnedSemaphorePermit>,
 }
 
 impl Connection {
+    /// Makes each large response wait for its share of `budget`, which needs at least [`MAX_FETCH_RESPONSE_BYTES`] permits. The wait
+    /// ends, because the other responses and the writes of their batches have deadlines.
+    pub(crate) fn with_budget(self, budget: Arc<Semaphore>) -> Self {
+        Self { budget: Some(budget), ..self }
+    }
+
+    pub(crate) fn take_reservation(&mut self) -> Option<OwnedSemaphorePermit> {
+        self.reservation.take()
+    }
+
     pub(crate) fn is_open(&mut self) -> bool {
         self.inner.is_open()
     }
@@ -117,7 +135,16 @@ impl Connection {
         let segments = request.encode_frame(version, self.correlation_id, &Text::from_static("odradek-mirror"));
         let request = frame::join(segments.map_err(|error| broken(&self.address, error.to_string()))?);
         let max_bytes = if R::KEY == ApiKey::Fetch { MAX_FETCH_RESPONSE_BYTES } else { MAX_RESPONSE_BYTES };
-        let response = self.inner.exchange(request, max_bytes, REQUEST_TIMEOUT).await;
+        self.reservation = None;
+        let (budget, reservation) = (self.budget.clone(), &mut self.reservation);
+        let admit: Admission<'_> = Box::new(move |size| {
+            Box::pin(async move {
+                if let Some(budget) = budget.filter(|_| size > SMALL_RESPONSE_BYTES) {
+                    *reservation = budget.acquire_many_owned(size as u32).await.ok();
+                }
+            })
+        });
+        let response = self.inner.exchange(request, max_bytes, REQUEST_TIMEOUT, admit).await;
         match R::decode_frame(response.map_err(|error| problem_of(&self.address, error))?, version) {
             Ok((id, response)) if id == self.correlation_id => Ok(response),
             Ok(_) => Err(broken(&self.address, "it has responded to another request".to_owned())),
@@ -161,6 +188,15 @@ impl Connection {
     }
 }
 
+/// The responses of several brokers to the same Metadata request.
+pub(crate) struct Lookup {
+    pub(crate) responses: Vec<MetadataResponse>,
+    /// The listed brokers that have responded.
+    pub(crate) responders: BTreeSet<i32>,
+    /// Whether two brokers have responded, or the only one. A single broker that is cut off cannot hide a change then.
+    pub(crate) is_confirmed: bool,
+}
+
 /// Keeps at most one connection to each broker of a source, for requests other than Fetch.
 pub(crate) struct Client {
     source: Source,
@@ -189,7 +225,7 @@ impl Client {
     }
 
     /// The listed broker that has given the last Metadata response. `None` if that came through another address.
-    pub(crate) fn responder(&self) -> Option<i32> {
+    fn responder(&self) -> Option<i32> {
         self.brokers.iter().find(|(_, address)| self.preferred.as_ref() == Some(address)).map(|(id, _)| *id)
     }
 
@@ -259,6 +295,37 @@ impl Client {
         Err(first_problem.unwrap_or_else(|| Problem::new(Reason::SourceUnavailable, "the source has no address")))
     }
 
+    /// Like [`Self::metadata`], but asks two brokers, and other ones each time.
+    pub(crate) async fn lookup(
+        &mut self,
+        topics: Option<Vec<Text>>,
+        cluster_id: Option<&str>,
+    ) -> Result<Lookup, Problem> {
+        self.ask_another_broker();
+        let first = self.metadata(topics.clone(), cluster_id).await?;
+        let (request, cluster_id) = (metadata_request(topics), first.cluster_id.clone());
+        let (mut responses, mut responders) = (vec![first], BTreeSet::from_iter(self.responder()));
+        let mut others: Vec<_> = self.brokers.clone().into_iter().filter(|(id, _)| !responders.contains(id)).collect();
+        // A configured address may lead to any broker, so its response counts only if there is just one.
+        let needed = if self.brokers.len() > 1 { 2 } else { 0 };
+        let turn = self.turn.checked_rem(others.len()).unwrap_or(0);
+        others.rotate_left(turn);
+        // The brokers of one rack may be cut off together.
+        let racks: BTreeMap<_, _> =
+            responses[0].brokers.iter().map(|broker| (broker.node_id, broker.rack.as_deref())).collect();
+        others.sort_by_key(|(id, _)| responders.iter().any(|first| racks.get(first) == racks.get(id)));
+        for (id, address) in others.into_iter().take(MAX_FALLBACK_ADDRESSES) {
+            if responders.len() >= needed {
+                break;
+            }
+            if let Ok(response) = self.metadata_from(&address, &request, cluster_id.as_deref()).await {
+                responses.push(response);
+                responders.insert(id);
+            }
+        }
+        Ok(Lookup { responses, is_confirmed: responders.len() >= needed, responders })
+    }
+
     async fn metadata_from(
         &mut self,
         address: &str,
@@ -285,11 +352,16 @@ impl Client {
                 response.brokers.len()
             )));
         }
-        let valid = response.brokers.iter().filter(|broker| broker.host.len() <= 255);
-        self.brokers = valid.map(|broker| (broker.node_id, address_of(&broker.host, broker.port))).collect();
+        self.brokers = addresses_in(&response).collect();
         self.put_back(connection);
         Ok(response)
     }
+}
+
+/// The id and the address of each broker that a response lists.
+pub(crate) fn addresses_in(response: &MetadataResponse) -> impl Iterator<Item = (i32, String)> {
+    let valid = response.brokers.iter().filter(|broker| broker.host.len() <= 255);
+    valid.map(|broker| (broker.node_id, address_of(&broker.host, broker.port)))
 }
 
 fn another_broker<'a>(brokers: &'a BTreeMap<i32, String>, last: Option<&str>, turn: usize) -> Option<&'a str> {

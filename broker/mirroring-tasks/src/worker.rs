@@ -19,12 +19,12 @@ use odradek_platform::task_set::TaskSet;
 use odradek_platform::threads::on_blocking_thread;
 use odradek_records::BatchHeader;
 use odradek_replication::Throttle;
-use odradek_replication_tasks::Replica;
+use odradek_replication_tasks::{Replica, TopicReplicas};
 use odradek_wire::Text;
 use odradek_wire::private::{MirrorProgressResponse, PartitionProgress};
 use tokio::sync::{mpsc, oneshot};
 
-use self::links::{Link, LinkResult};
+use self::links::{Link, LinkResult, ResponseBudget};
 use self::routes::{Route, Routes, RoutesResult};
 use crate::context::{Context, millis};
 use crate::description::wire_problem;
@@ -88,7 +88,8 @@ pub(crate) struct Worker {
     context: Arc<Context>,
     mirror: Arc<MirrorImage>,
     image: Arc<Image>,
-    partitions: BTreeMap<TopicIdPartition, Led>,
+    /// The values are boxed because they are large, and the map's nodes are half empty.
+    partitions: BTreeMap<TopicIdPartition, Box<Led>>,
     /// The partitions that have to be visited now, and those that have to be visited later.
     dirty: BTreeSet<TopicIdPartition>,
     timers: BTreeSet<(MonotonicTime, TopicIdPartition)>,
@@ -101,6 +102,7 @@ pub(crate) struct Worker {
     /// The partitions whose last batch is read once another read has ended.
     waiting_for_reads: BTreeSet<TopicIdPartition>,
     has_promotion: bool,
+    responses: ResponseBudget,
     uncommitted_bytes: usize,
     /// The offsets of all running writes.
     uncommitted_offsets: Offset,
@@ -127,6 +129,7 @@ impl Worker {
             running_reads: 0,
             waiting_for_reads: BTreeSet::new(),
             has_promotion: false,
+            responses: ResponseBudget::default(),
             uncommitted_bytes: 0,
             uncommitted_offsets: 0,
             is_volume_full: false,
@@ -213,22 +216,28 @@ impl Worker {
         }
     }
 
-    /// Passes an event to a copier, unless it has started over since. A new failure is logged.
+    /// Passes an event to a copier, unless it has started over since. A new failure or warning is logged.
     fn with_copier(&mut self, target: Target, event: impl FnOnce(&mut PartitionCopier)) {
         self.dirty.insert(target.key);
         let Some(led) = self.partitions.get_mut(&target.key).filter(|led| led.target(target.key) == target) else {
             return;
         };
-        let failure = |copier: &PartitionCopier| {
-            copier.problems().find(|problem| Reason::FAILURES.contains(&problem.reason)).cloned()
+        let find = |copier: &PartitionCopier, reasons: &[Reason]| {
+            copier.problems().find(|problem| reasons.contains(&problem.reason)).cloned()
         };
-        let had_failed = failure(&led.copier).is_some();
+        let had_failed = find(&led.copier, &Reason::FAILURES).is_some();
+        let had_warned = find(&led.copier, &[Reason::MayMissDeletions]).is_some();
         event(&mut led.copier);
-        if let Some(problem) = failure(&led.copier).filter(|_| !had_failed) {
+        let (mirror, topic, partition) = (&self.mirror.name, &*led.name, target.key.partition);
+        if let Some(problem) = find(&led.copier, &Reason::FAILURES).filter(|_| !had_failed) {
             tracing::warn!(
-                mirror = self.mirror.name, topic = &*led.name, partition = target.key.partition, reason = ?problem.reason,
-                cause = problem.message(), "the source does not continue the partition; not copying it"
+                mirror, topic, partition, reason = ?problem.reason, cause = problem.message(),
+                "the source does not continue the partition; not copying it"
             );
+        }
+        if let Some(problem) = find(&led.copier, &[Reason::MayMissDeletions]).filter(|_| !had_warned) {
+            let cause = problem.message();
+            tracing::warn!(mirror, topic, partition, cause, "the copy may keep keys that the source lacks; copying on");
         }
     }
 
@@ -249,8 +258,13 @@ impl Worker {
     /// The replica and the state of its log, if it leads in the copier's epoch.
     fn log_of(&self, key: TopicIdPartition) -> Option<(Arc<Replica>, LocalLog)> {
         let replica = self.context.parts.replicas.replica(key)?;
-        let position = replica.mirror_position(self.partitions.get(&key)?.copier.leader_epoch()).ok()?;
-        let log = LocalLog {
+        let log = self.read_log(&replica, self.partitions.get(&key)?)?;
+        Some((replica, log))
+    }
+
+    fn read_log(&self, replica: &Replica, led: &Led) -> Option<LocalLog> {
+        let position = replica.mirror_position(led.copier.leader_epoch()).ok()?;
+        Some(LocalLog {
             log_start: position.log_start,
             log_end: position.log_end,
             high_watermark: position.high_watermark,
@@ -259,8 +273,7 @@ impl Worker {
             producers: position.producers,
             has_enough_replicas: position.has_enough_replicas,
             is_volume_full: self.is_volume_full,
-        };
-        Some((replica, log))
+        })
     }
 
     fn apply_image(&mut self) {
@@ -268,6 +281,10 @@ impl Worker {
         let earlier = std::mem::replace(&mut self.image, Arc::clone(&image));
         self.note_promotions();
         for id in image.topics_changed_since(&earlier) {
+            // The list may contain all topics even if none has changed, and each poll gets here.
+            if image.topic_by_id(id).zip(earlier.topic_by_id(id)).is_some_and(|(now, was)| Arc::ptr_eq(now, was)) {
+                continue;
+            }
             let topic =
                 image.topic_by_id(id).filter(|topic| self.mirror.spec.topics.matches_topic(topic.name.as_str()));
             let mirrored = topic.and_then(|topic| topic.mirror.as_deref());
@@ -287,7 +304,6 @@ impl Worker {
 
     fn apply_topic(&mut self, topic: &TopicImage, mirrored: &MirroredTopic) {
         let setting = |name: &str| mirrored.settings.get(name).map(String::as_str);
-        let is_compacted = setting("cleanup.policy").is_some_and(|policy| policy.contains("compact"));
         // Kafka's default, for a source that hides the setting.
         let tombstone_retention_ms =
             setting("delete.retention.ms").and_then(|value| value.parse().ok()).unwrap_or(86_400_000);
@@ -306,21 +322,23 @@ impl Worker {
             }
             let rules = CopyRules {
                 state: mirrored.state,
-                tombstone_retention_ms: is_compacted.then_some(tombstone_retention_ms),
+                tombstone_retention_ms,
                 started_ms: mirrored.started_ms,
                 synced_ms: mirrored.synced_ms,
                 deletion_delay_ms: millis(self.context.timings().deletion_delay),
                 failure: mirrored.failures.get(&index).and_then(|name| Reason::failure(name)),
             };
-            let led = self.partitions.entry(key).or_insert_with(|| Led {
-                copier: PartitionCopier::new(partition.leader_epoch, rules.clone(), self.context.planted),
-                name: topic.name.as_str().into(),
-                source_topic_id: mirrored.source_topic_id,
-                counts_as_load: false,
-                route: None,
-                listed_epoch: -1,
-                wanted: None,
-                wake_up: None,
+            let led = self.partitions.entry(key).or_insert_with(|| {
+                Box::new(Led {
+                    copier: PartitionCopier::new(partition.leader_epoch, rules.clone(), self.context.planted),
+                    name: topic.name.as_str().into(),
+                    source_topic_id: mirrored.source_topic_id,
+                    counts_as_load: false,
+                    route: None,
+                    listed_epoch: -1,
+                    wanted: None,
+                    wake_up: None,
+                })
             });
             led.counts_as_load = mirrored.state == MirrorState::Mirroring;
             led.copier.set_rules(rules);
@@ -347,14 +365,29 @@ impl Worker {
 
     fn report(&mut self) -> MirrorProgressResponse {
         let now = self.context.now();
-        let keys: Vec<_> = self.partitions.keys().copied().collect();
-        let partitions = keys.into_iter().filter_map(|key| self.report_partition(key, now)).collect();
+        self.routes.refresh_if_older(millis(self.context.timings().discovery), now);
+        // This runs for all partitions in each poll, so it searches no map for a single one of them.
+        let (mut all, mut topic) = (std::mem::take(&mut self.partitions), None::<Arc<TopicReplicas>>);
+        let mut partitions = Vec::with_capacity(all.len());
+        for (key, led) in &mut all {
+            if topic.as_ref().is_none_or(|topic| topic.id != key.topic) {
+                topic = self.context.parts.replicas.topic_by_id(key.topic);
+            }
+            if let Some(log) = topic.as_ref().and_then(|topic| self.read_log(topic.partition(key.partition)?, led)) {
+                partitions.push(self.report_partition(*key, led, &log, now));
+            }
+        }
+        self.partitions = all;
         MirrorProgressResponse { revision: self.mirror.revision, partitions }
     }
 
-    fn report_partition(&mut self, key: TopicIdPartition, now: MonotonicTime) -> Option<PartitionProgress> {
-        let (_, log) = self.log_of(key)?;
-        let led = self.partitions.get_mut(&key)?;
+    fn report_partition(
+        &mut self,
+        key: TopicIdPartition,
+        led: &mut Led,
+        log: &LocalLog,
+        now: MonotonicTime,
+    ) -> PartitionProgress {
         let link = led.route.as_ref().and_then(|route| self.links.get(&route.address));
         if let Some((wanted, first_request)) =
             led.wanted.filter(|(wanted, _)| Some(wanted.plan) == led.copier.fetch_plan())
@@ -364,7 +397,7 @@ impl Worker {
             led.copier.on_unchanged(asked, now);
         }
         let attempt = led.copier.attempt();
-        let report = led.copier.report(&log, now);
+        let report = led.copier.report(log, now);
         if attempt != led.copier.attempt() {
             self.dirty.insert(key);
         }
@@ -373,9 +406,11 @@ impl Worker {
             .problem()
             .filter(|_| led.route.is_none() && report.failure.is_none() && !report.has_passed_check);
         let throttled = || link.filter(|_| led.wanted.is_some())?.quota_problem(now);
-        let others: Option<Problem> = unrouted.cloned().or_else(throttled).or_else(|| led.copier.silent_problem(now));
+        let others: Option<Problem> = (unrouted.cloned().or_else(throttled))
+            .or_else(|| led.copier.silent_problem(now))
+            .or_else(|| self.routes.doubt(now).filter(|_| report.failure.is_none()));
         let problems = others.iter().chain(led.copier.problems()).take(2);
-        Some(PartitionProgress {
+        PartitionProgress {
             topic_id: key.topic.0,
             partition: key.partition,
             leader_epoch: report.leader_epoch,
@@ -386,6 +421,6 @@ impl Worker {
             has_open_transaction: report.has_open_transaction,
             has_passed_check: report.has_passed_check,
             problems: problems.map(|problem| wire_problem(problem, key.partition)).collect(),
-        })
+        }
     }
 }

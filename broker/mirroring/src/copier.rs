@@ -6,13 +6,17 @@
 //!
 //! The caller passes each event, and then calls [`PartitionCopier::next_action`] and [`PartitionCopier::fetch_plan`].
 
+mod comparison;
+
 use odradek_metadata::{MirrorCheck, MirrorState};
 use odradek_model::{LeaderEpoch, MonotonicTime, Offset, Timestamp};
 use odradek_records::{BatchHeader, MirroredBatches, SourceBatchError};
 
-use crate::fetch_plan::{Comparison, FetchPlan, Fetched, SourceResponse, lacks_records};
+use self::comparison::Search;
+use crate::fetch_plan::{FetchPlan, Fetched, Purpose, SourceResponse, lacks_records};
 use crate::planted::{Planted, PlantedBug};
 use crate::problem::{Problem, Reason};
+use crate::source_leader::SourceLeader;
 use crate::source_offsets::{HighWatermarks, LogStarts};
 
 /// The pause after the first error. It doubles with each further one, up to [`MAX_BACKOFF_MS`].
@@ -48,8 +52,8 @@ pub struct LocalLog {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct CopyRules {
     pub state: MirrorState,
-    /// The source's `delete.retention.ms`, if it compacts the topic.
-    pub tombstone_retention_ms: Option<i64>,
+    /// The source's `delete.retention.ms`. It applies to each gap, since the copied cleanup policy may be minutes old.
+    pub tombstone_retention_ms: i64,
     /// When the first copy began.
     pub started_ms: Timestamp,
     /// The topic's stored sync point.
@@ -63,10 +67,12 @@ pub struct CopyRules {
 /// Work for the caller. Each kind names the method that takes its outcome.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum CopierAction {
-    /// Read the header of the last batch that is no filler, for [`PartitionCopier::on_last_batch`].
-    ReadLastBatch,
+    /// Read the header of the last batch below this offset that is no filler, for [`PartitionCopier::on_last_batch`].
+    ReadLastBatch(Offset),
     /// Ask the source for its log start, for [`PartitionCopier::on_log_start`] or [`PartitionCopier::on_error`].
     AskForLogStart,
+    /// Ask the source for its latest offset, for [`PartitionCopier::on_high_watermark`]. The fetching goes on meanwhile.
+    AskForHighWatermark,
     /// Append the batches and wait for their commit, for [`PartitionCopier::on_written`].
     Append(MirroredBatches),
     /// Delete all records, append the batches, and delete these too, for [`PartitionCopier::on_written`].
@@ -93,8 +99,13 @@ pub struct PartitionReport {
 enum Phase {
     /// Nothing is known about how the log relates to the source.
     Unverified,
-    ReadingLastBatch,
+    /// Our last batch below this offset is needed for the comparison.
+    Reading {
+        below: Offset,
+        is_asked: bool,
+    },
     Comparing(BatchHeader),
+    Searching(Search),
     /// The source's log start is needed, because this offset may lie outside of its log.
     Locating {
         offset: Offset,
@@ -122,14 +133,19 @@ pub struct PartitionCopier {
     attempt: u64,
     /// The log end that the comparison and the appends since then account for.
     end: Offset,
-    /// The source's leader epoch of the batch that ends at `end`, or -1.
-    source_epoch: LeaderEpoch,
+    /// The end of the batch that was last compared or received, and its leader epoch at the source.
+    source_epoch: Option<(Offset, LeaderEpoch)>,
+    /// Whether that epoch is only the one of an earlier batch, because the source has compacted the last one away.
+    is_epoch_inferred: bool,
+    source_leader: SourceLeader,
     /// The maximum timestamp of the batch that was last in the log when this copier first read it.
     first_timestamp: Option<Timestamp>,
-    /// Whether this attempt has found a batch to compare.
-    has_batch: bool,
-    /// The log end, if the last batch was a clearing record. The log may then end with a skipped gap that is not deleted yet.
-    gap_end: Option<Offset>,
+    /// The end of the last batch that this attempt has found in the log.
+    last_batch_end: Option<Offset>,
+    /// The source has deleted all records below this offset, so they could not be compared. Nothing is appended behind them.
+    unproven_end: Offset,
+    /// From when those records may be deleted to make way for new ones.
+    unproven_due: Option<MonotonicTime>,
     high_watermarks: HighWatermarks,
     /// The high watermark in the last response of this attempt.
     reported: Option<Offset>,
@@ -153,10 +169,13 @@ impl PartitionCopier {
             phase: Phase::Unverified,
             attempt: 0,
             end: 0,
-            source_epoch: -1,
+            source_epoch: None,
+            is_epoch_inferred: false,
+            source_leader: SourceLeader::default(),
             first_timestamp: None,
-            has_batch: false,
-            gap_end: None,
+            last_batch_end: None,
+            unproven_end: 0,
+            unproven_due: None,
             high_watermarks: HighWatermarks::default(),
             reported: None,
             log_starts: LogStarts::default(),
@@ -183,7 +202,9 @@ impl PartitionCopier {
         if let Some(reason) = self.rules.failure.filter(|_| self.phase != Phase::Failed) {
             let cause = match reason {
                 Reason::MissingMarker => "compaction at the source may have removed the marker of a copied transaction",
-                _ => "the source has other records than those that were copied",
+                _ => {
+                    "the source has other records than those that were copied, or has compacted them away and changed its leader"
+                }
             };
             self.fail(reason, cause);
         }
@@ -200,9 +221,9 @@ impl PartitionCopier {
         self.attempt
     }
 
-    /// Whether the copier has yet to read the log's last batch.
-    pub fn is_unverified(&self) -> bool {
-        self.phase == Phase::Unverified
+    /// Whether the copier has yet to read a batch of the log.
+    pub fn needs_read(&self) -> bool {
+        matches!(self.phase, Phase::Unverified | Phase::Reading { is_asked: false, .. })
     }
 
     /// What stops the copying, and a warning.
@@ -212,28 +233,41 @@ impl PartitionCopier {
 
     /// What the source should be asked for at the moment.
     pub fn fetch_plan(&self) -> Option<FetchPlan> {
-        let (offset, last_fetched_epoch, compared) = match &self.phase {
-            Phase::Comparing(ours) => (ours.last_offset(), -1, Some(*ours)),
-            Phase::Fetching if self.planted.has(PlantedBug::DivergingEpochIgnored) => (self.end, -1, None),
-            Phase::Fetching => (self.end, self.source_epoch, None),
+        let (offset, purpose) = match &self.phase {
+            Phase::Comparing(ours) => (ours.last_offset(), Purpose::Compare(*ours)),
+            Phase::Searching(search) => (search.offset, Purpose::SearchBelow(search.end)),
+            Phase::Fetching => (self.end, Purpose::Copy),
             _ => return None,
         };
-        Some(FetchPlan { offset, last_fetched_epoch, compared, leader_epoch: self.leader_epoch, attempt: self.attempt })
+        let sends_epoch = purpose == Purpose::Copy && !self.planted.has(PlantedBug::DivergingEpochIgnored);
+        let last_fetched_epoch =
+            self.source_epoch.filter(|(end, _)| sends_epoch && *end == self.end).map_or(-1, |(_, epoch)| epoch);
+        Some(FetchPlan { offset, last_fetched_epoch, purpose, leader_epoch: self.leader_epoch, attempt: self.attempt })
     }
 
-    /// The next work, if there is any. Call it until it returns `None`. `has_source` says whether the source's leader is known.
-    pub fn next_action(&mut self, log: &LocalLog, has_source: bool, now: MonotonicTime) -> Option<CopierAction> {
+    /// The next work, if there is any. Call it until it returns `None`. `may_read` says whether a batch may be read from the log
+    /// now, which is of use only if the source's leader is known.
+    pub fn next_action(&mut self, log: &LocalLog, may_read: bool, now: MonotonicTime) -> Option<CopierAction> {
         self.advance(log);
         if let Some(offset) = self.due_deletion(log, now) {
             self.is_deleting = true;
             return Some(CopierAction::DeleteBelow(offset));
         }
+        if self.fetch_plan().is_some() && self.source_leader.take_question(now) {
+            return Some(CopierAction::AskForHighWatermark);
+        }
         if self.not_before.is_some_and(|time| now < time) {
             return None;
         }
         self.not_before = None;
+        if self.phase == Phase::Unverified {
+            self.begin(log, may_read, now);
+        }
         match self.phase.clone() {
-            Phase::Unverified => return self.begin(log, has_source, now),
+            Phase::Reading { below, is_asked: false } if may_read => {
+                self.phase = Phase::Reading { below, is_asked: true };
+                return Some(CopierAction::ReadLastBatch(below));
+            }
             Phase::Locating { offset, is_asked: false } => {
                 self.phase = Phase::Locating { offset, is_asked: true };
                 return Some(CopierAction::AskForLogStart);
@@ -242,7 +276,7 @@ impl PartitionCopier {
                 self.phase = Phase::Writing;
                 return Some(action);
             }
-            Phase::Blocked { is_asked: false } if obstacle(log).is_none() => self.phase = Phase::Fetching,
+            Phase::Blocked { is_asked: false } if self.obstacle(log).is_none() => self.phase = Phase::Fetching,
             Phase::Blocked { is_asked: false } => {
                 self.phase = Phase::Blocked { is_asked: true };
                 return Some(CopierAction::AskForLogStart);
@@ -259,15 +293,48 @@ impl PartitionCopier {
             .map(|due| self.deletion_not_before.map_or(due, |time| time.max(due)))
             .into_iter()
             .chain(self.not_before)
+            .chain(self.source_leader.next_question().filter(|_| self.fetch_plan().is_some()))
             .min()
     }
 
-    /// Forgets the comparison. To be called when the source's leader changes.
+    /// Forgets the comparison.
     pub fn start_over(&mut self) {
         if self.phase != Phase::Failed {
-            (self.phase, self.reported, self.source_epoch, self.empty_since) = (Phase::Unverified, None, -1, None);
+            (self.phase, self.reported, self.empty_since) = (Phase::Unverified, None, None);
+            (self.last_batch_end, self.unproven_end) = (None, 0);
+            if std::mem::take(&mut self.is_epoch_inferred) {
+                self.source_epoch = None;
+            }
+            self.source_leader.forget_high_watermark();
             self.attempt += 1;
         }
+    }
+
+    /// Notes that the partition has another leader or leader epoch at the source, or none.
+    pub fn on_leader_changed(&mut self) {
+        self.source_leader = SourceLeader::default();
+        self.start_over();
+    }
+
+    /// Notes that two of the source's brokers, which were asked from this moment on, know of no later leader. Returns whether there
+    /// may be new work because of that.
+    pub fn on_leader_confirmed(&mut self, asked: MonotonicTime) -> bool {
+        let is_first = !self.source_leader.is_confirmed();
+        self.source_leader.confirm(asked);
+        is_first
+    }
+
+    /// Takes the outcome of [`CopierAction::AskForHighWatermark`]. Unlike the value in a fetch, this one is never too low.
+    pub fn on_high_watermark(&mut self, outcome: Result<Offset, Problem>, now: MonotonicTime) {
+        match outcome {
+            Ok(offset) if offset < self.end => {
+                return self
+                    .diverged(&format!("the source's log ends at {offset}, below the log end {} here", self.end));
+            }
+            Ok(offset) => self.high_watermarks.forget_above(offset),
+            Err(_) => {}
+        }
+        self.source_leader.on_answer(outcome, now);
     }
 
     /// Takes an error that may pass, such as a lost connection. The copier backs off, and starts over.
@@ -282,26 +349,6 @@ impl PartitionCopier {
         self.start_over();
     }
 
-    /// Takes the outcome of [`CopierAction::ReadLastBatch`].
-    pub fn on_last_batch(&mut self, outcome: Result<Option<BatchHeader>, String>, now: MonotonicTime) {
-        let last = match outcome {
-            Ok(last) => last,
-            Err(reason) => return self.on_error(Problem::new(Reason::Blocked, reason), now),
-        };
-        self.first_timestamp.get_or_insert(last.map_or(Timestamp::MAX, |batch| batch.max_timestamp));
-        self.has_batch = last.is_some();
-        self.gap_end = last.filter(|batch| batch.is_control() && !batch.has_producer_id()).map(|_| self.end);
-        match last {
-            Some(_) if self.planted.has(PlantedBug::NoComparison) && self.check().is_none() => self.verified(),
-            Some(batch) => self.phase = Phase::Comparing(batch),
-            // Continuing an emptied log must not skip records that the source still has.
-            None if self.check() == Some(MirrorCheck::Reuse) && self.end > 0 => {
-                self.phase = Phase::Locating { offset: self.end - 1, is_asked: false };
-            }
-            None => self.verified(),
-        }
-    }
-
     /// Takes the source's response to the current [`Self::fetch_plan`], whose request was sent at `asked`.
     pub fn on_response(
         &mut self,
@@ -311,18 +358,25 @@ impl PartitionCopier {
         (now, now_ms): (MonotonicTime, Timestamp),
     ) {
         let SourceResponse { high_watermark, log_start, fetched } = response;
+        self.source_leader.on_fetched();
         if self.phase == Phase::Fetching && !matches!(fetched, Fetched::Invalid(_)) {
             // The log start lies above the requested offset only if it has risen during the fetch.
             self.observe_log_start(log_start.min(self.end), now);
             self.reported = Some(high_watermark);
         }
-        let follows_skipped_gap = self.gap_end == Some(self.end) && log_start >= self.end;
         match fetched {
             Fetched::Nothing => self.on_nothing(high_watermark, now),
-            Fetched::Compared(comparison, source_epoch) => self.on_comparison(comparison, source_epoch),
+            Fetched::Compared(comparison, source_epoch) => {
+                let Phase::Comparing(ours) = self.phase else { return };
+                self.on_comparison(&ours, (comparison, source_epoch), log_start, log);
+            }
+            Fetched::Remaining(remaining) => {
+                let Phase::Searching(search) = self.phase else { return };
+                self.on_remaining(search, remaining, log_start, log);
+            }
             // Only the batch that contains the log start may begin below the log end.
             Fetched::Batches { trimmed_from: Some(base_offset), .. }
-                if base_offset >= log.log_start && !follows_skipped_gap =>
+                if base_offset >= log.log_start.max(self.unproven_end) =>
             {
                 self.diverged(&format!("the source's batch at offset {base_offset} overlaps with the copied records"));
             }
@@ -337,8 +391,10 @@ impl PartitionCopier {
 
     /// Notes that the source had nothing new to report when it got a request that was sent at `asked`.
     pub fn on_unchanged(&mut self, asked: MonotonicTime, now: MonotonicTime) {
-        if let Some(high_watermark) = self.reported.filter(|reported| *reported >= self.end) {
-            self.high_watermarks.observe(high_watermark, asked, now);
+        if let Some(high_watermark) = self.reported.filter(|reported| *reported >= self.end)
+            && let Some(moment) = self.source_leader.complete_at(high_watermark, asked, self.planted)
+        {
+            self.high_watermarks.observe(high_watermark, moment, now);
         }
     }
 
@@ -349,35 +405,16 @@ impl PartitionCopier {
         }
     }
 
-    /// Takes a `diverging_epoch` for the current plan.
-    pub fn on_diverging_epoch(&mut self, end_offset: Offset) {
-        self.diverged(&format!("the source has truncated its log to offset {end_offset}, below the copied records"));
-    }
-
     /// Takes the outcome of [`CopierAction::AskForLogStart`].
     pub fn on_log_start(&mut self, log_start: Offset, now: MonotonicTime) {
-        let offset = match self.phase {
-            Phase::Locating { offset, .. } => offset,
+        match self.phase {
+            Phase::Locating { offset, .. } => self.on_located(offset, log_start, now),
             Phase::Blocked { .. } => {
                 self.observe_log_start(log_start.min(self.end), now);
                 self.phase = Phase::Blocked { is_asked: false };
-                return self.pause(BLOCKED_POLL_MS, now);
+                self.pause(BLOCKED_POLL_MS, now);
             }
-            _ => return,
-        };
-        if log_start <= offset && self.check().is_some() && !self.has_batch {
-            self.diverged(&format!(
-                "the log here is empty up to offset {}, but the source has records below it",
-                self.end
-            ));
-        } else if log_start <= offset {
-            self.diverged(&format!("the source's log ends below offset {}, where the log here ends", self.end));
-        } else if self.check().is_some() && self.has_batch {
-            self.diverged("the source has deleted the last batch of the log here, so the two cannot be compared");
-        } else if offset < self.end {
-            self.verified();
-        } else {
-            self.skip_to(log_start, now);
+            _ => {}
         }
     }
 
@@ -429,54 +466,27 @@ impl PartitionCopier {
         let ignores_transactions = self.planted.has(PlantedBug::SyncPointIgnoresTransactions);
         self.high_watermarks.advance(if ignores_transactions { log.high_watermark } else { log.last_stable_offset });
         // A write of an abandoned attempt has arrived late, so the compared batch is no longer the last one.
-        if matches!(self.phase, Phase::Comparing(_) | Phase::Fetching | Phase::Checked) && log.log_end != self.end {
+        if (self.fetch_plan().is_some() || self.phase == Phase::Checked) && log.log_end != self.end {
             self.start_over();
         }
     }
 
-    fn begin(&mut self, log: &LocalLog, has_source: bool, now: MonotonicTime) -> Option<CopierAction> {
+    fn begin(&mut self, log: &LocalLog, may_read: bool, now: MonotonicTime) {
         self.end = log.log_end;
         if self.check().is_some() && self.planted.has(PlantedBug::CheckAlwaysPasses) {
             self.verified();
         } else if self.check() == Some(MirrorCheck::Empty) {
             if log.log_end == 0 { self.verified() } else { self.diverged("the topic has had records here") }
         } else if log.high_watermark < log.log_end {
-            self.problem = obstacle(log).or(self.problem.take());
+            self.problem = self.obstacle(log).or(self.problem.take());
             self.pause(MIN_BACKOFF_MS, now);
-        } else if has_source {
-            self.phase = Phase::ReadingLastBatch;
-            return Some(CopierAction::ReadLastBatch);
-        }
-        None
-    }
-
-    fn verified(&mut self) {
-        self.phase = if self.check().is_some() { Phase::Checked } else { Phase::Fetching };
-        if self.check().is_some() {
-            self.succeeded();
-        }
-    }
-
-    fn on_comparison(&mut self, comparison: Comparison, source_epoch: LeaderEpoch) {
-        let Phase::Comparing(ours) = self.phase else { return };
-        // An Odradek source also leaves out a batch without records.
-        let may_be_removed = self.rules.tombstone_retention_ms.is_some() || ours.record_count == 0;
-        match comparison {
-            Comparison::Equal => {
-                // After fillers, the source would take our end for a divergence if a later epoch begins among them.
-                self.source_epoch = if ours.next_offset() == self.end { source_epoch } else { -1 };
-                self.verified();
-            }
-            Comparison::Removed if may_be_removed && self.check().is_none() => self.verified(),
-            Comparison::Removed => self.diverged(&format!("the source has no batch at offset {}", ours.base_offset)),
-            Comparison::Different => {
-                self.diverged(&format!("the source has another batch at offset {}", ours.base_offset));
-            }
+        } else if may_read {
+            self.phase = Phase::Reading { below: self.end, is_asked: false };
         }
     }
 
     fn on_nothing(&mut self, high_watermark: Offset, now: MonotonicTime) {
-        let is_comparing = matches!(self.phase, Phase::Comparing(_));
+        let is_comparing = self.phase != Phase::Fetching;
         if high_watermark < self.end {
             let cause =
                 format!("the source's high watermark {high_watermark} lies below the log end {} here", self.end);
@@ -494,7 +504,10 @@ impl PartitionCopier {
 
     /// A problem that no event announces, since the source's session leaves out a partition that has not changed.
     pub fn silent_problem(&self, now: MonotonicTime) -> Option<Problem> {
-        // The source may have lost those records, but its new leader may also still commit them. Only a person can tell.
+        if let Some(problem) = self.source_leader.problem(now) {
+            return Some(problem);
+        }
+        // Kafka's high watermark falls only with a new leader, whose answer to ListOffsets then settles the matter.
         if let Some((reported, highest)) = self.reported.zip(self.high_watermarks.highest())
             && reported < highest
             && self.problem.is_none()
@@ -522,7 +535,7 @@ impl PartitionCopier {
         if log.open_transactions > MAX_OPEN_TRANSACTIONS {
             return self.invalid(&format!("more than {MAX_OPEN_TRANSACTIONS} transactions are open"), now);
         }
-        if let Some(problem) = obstacle(log) {
+        if let Some(problem) = self.obstacle(log) {
             (self.phase, self.problem) = (Phase::Blocked { is_asked: false }, Some(problem));
             return self.pause(MIN_BACKOFF_MS, now);
         }
@@ -536,7 +549,9 @@ impl PartitionCopier {
                 self.warning = Some(Problem::new(Reason::MayMissDeletions, format!("{cause} tombstones. {advice}")));
             }
         }
-        (self.source_epoch, self.phase) = (source_epoch, Phase::Ready(CopierAction::Append(batches)));
+        (self.source_epoch, self.is_epoch_inferred) = (Some((batches.offsets().end, source_epoch)), false);
+        self.unproven_due = None;
+        self.phase = Phase::Ready(CopierAction::Append(batches));
     }
 
     /// Whether a tombstone or a marker can have been written and removed again since the log was last known to be complete.
@@ -546,11 +561,11 @@ impl PartitionCopier {
         let complete_at = stored.map_or(self.rules.started_ms, |stored| stored.max(self.rules.started_ms));
         let age_ms =
             self.high_watermarks.reached().map_or(now_ms.saturating_sub(complete_at), |at| now.millis_since(at));
-        self.rules.tombstone_retention_ms.is_some_and(|retention| age_ms > retention)
+        age_ms > self.rules.tombstone_retention_ms
     }
 
     fn skip_to(&mut self, log_start: Offset, now: MonotonicTime) {
-        self.source_epoch = -1;
+        self.source_epoch = None;
         match MirroredBatches::skipping(self.end, log_start, self.leader_epoch) {
             Ok(batches) if self.planted.has(PlantedBug::GapWithoutDeletion) => {
                 self.phase = Phase::Ready(CopierAction::Append(batches));
@@ -582,6 +597,9 @@ impl PartitionCopier {
     fn due_deletion(&mut self, log: &LocalLog, now: MonotonicTime) -> Option<Offset> {
         let delayed = self.log_starts.due(log.log_start, now);
         let due = if self.rules.state == MirrorState::Promoting { Some(self.log_starts.highest()) } else { delayed };
+        let is_in_the_way =
+            matches!(self.phase, Phase::Blocked { .. }) && self.unproven_due.is_some_and(|time| now >= time);
+        let due = due.max(is_in_the_way.then_some(self.unproven_end));
         let may_delete = self.may_delete() && self.deletion_not_before.is_none_or(|time| now >= time);
         due.filter(|offset| may_delete && *offset > log.log_start)
     }
@@ -607,20 +625,23 @@ impl PartitionCopier {
         self.start_over();
         (self.phase, self.problem, self.not_before) = (Phase::Failed, Some(Problem::failure(reason, cause)), None);
     }
-}
 
-/// Why the log cannot take records at the moment.
-fn obstacle(log: &LocalLog) -> Option<Problem> {
-    let message = if !log.has_enough_replicas {
-        "the partition has fewer in-sync replicas than min.insync.replicas; bring the missing brokers back"
-    } else if log.is_volume_full {
-        "the leader's volume is more than 90 % full; enlarge it, or delete other records"
-    } else if log.producers > MAX_PRODUCERS {
-        "the source's partition has too many producers; waiting until idle ones have expired here"
-    } else {
-        return None;
-    };
-    Some(Problem::new(Reason::Blocked, message))
+    /// Why the log cannot take records at the moment.
+    fn obstacle(&self, log: &LocalLog) -> Option<Problem> {
+        let message = if !log.has_enough_replicas {
+            "the partition has fewer in-sync replicas than min.insync.replicas; bring the missing brokers back"
+        } else if log.is_volume_full {
+            "the leader's volume is more than 90 % full; enlarge it, or delete other records"
+        } else if log.producers > MAX_PRODUCERS {
+            "the source's partition has too many producers; waiting until idle ones have expired here"
+        } else if log.log_start < self.unproven_end {
+            "the source has deleted all records that are here, so none can be compared; the copy goes on once they are \
+             deleted here too, in about ten seconds"
+        } else {
+            return None;
+        };
+        Some(Problem::new(Reason::Blocked, message))
+    }
 }
 
 #[cfg(test)]

@@ -4,7 +4,7 @@
 //! [`FetchPlan::examine`] decompresses and validates records, so it is separate from the state machine, and can run on another thread.
 
 use odradek_model::{LeaderEpoch, Offset};
-use odradek_records::{Batch, BatchHeader, MirroredBatches, SourceBatchError};
+use odradek_records::{Batch, BatchHeader, Batches, MirroredBatches, SourceBatchError};
 
 /// One partition's part of a Fetch request to the source.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -12,12 +12,20 @@ pub struct FetchPlan {
     pub offset: Offset,
     /// The source's leader epoch of the batch before `offset`, or -1.
     pub last_fetched_epoch: LeaderEpoch,
-    /// Our last batch, if the fetch is only meant to compare it.
-    pub(crate) compared: Option<BatchHeader>,
+    pub(crate) purpose: Purpose,
     /// Our own leader epoch, which the copied batches get.
     pub(crate) leader_epoch: LeaderEpoch,
     /// Rises whenever the copier starts over, so that it recognises a response to an earlier attempt.
     pub(crate) attempt: u64,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Purpose {
+    Copy,
+    /// Compare this batch of ours.
+    Compare(BatchHeader),
+    /// Find the batches that begin below this offset.
+    SearchBelow(Offset),
 }
 
 /// A successful response for one partition.
@@ -35,6 +43,8 @@ pub enum Fetched {
     Nothing,
     /// The result for our last batch, and the source's leader epoch of the batch that it has returned.
     Compared(Comparison, LeaderEpoch),
+    /// The result of a search.
+    Remaining(Remaining),
     /// Batches that begin at the requested offset.
     Batches {
         batches: MirroredBatches,
@@ -45,6 +55,16 @@ pub enum Fetched {
     },
     /// The first batch cannot be copied.
     Invalid(SourceBatchError),
+}
+
+/// What compaction has left at the source, from the requested offset up to the end of a search.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Remaining {
+    /// The end of the last batch that has a record with a value. Only such a batch is certain to be here too, since each side's
+    /// cleaner removes tombstones and markers at its own time.
+    pub(crate) last_value_end: Option<Offset>,
+    /// The offset up to which the response has shown the log.
+    pub(crate) read_end: Offset,
 }
 
 /// How our last batch relates to the source's batch at the same offset.
@@ -61,22 +81,36 @@ pub enum Comparison {
 impl FetchPlan {
     /// Whether the fetch continues the log, so that a response without records shows that nothing is missing.
     pub fn is_copying(&self) -> bool {
-        self.compared.is_none()
+        self.purpose == Purpose::Copy
     }
 
     /// Interprets the records that the source has returned for this plan. The work is bounded as for
     /// [`MirroredBatches::from_response`].
     pub fn examine(&self, records: &[u8], high_watermark: Offset) -> Fetched {
-        let fetched = match &self.compared {
-            Some(ours) => self.compare(ours, records, high_watermark),
-            None => match self.copy(records, high_watermark) {
-                // Kafka notes its high watermark before it reads, so a batch that was committed meanwhile lies above it. The next
-                // response has the higher value.
-                Err(SourceBatchError::Uncommitted { .. }) => Ok(Fetched::Nothing),
-                copied => copied,
-            },
+        let fetched = match &self.purpose {
+            Purpose::Copy => self.copy(records, high_watermark),
+            Purpose::Compare(ours) => self.compare(ours, records, high_watermark),
+            Purpose::SearchBelow(end) => self.search(*end, records, high_watermark),
         };
-        fetched.unwrap_or_else(Fetched::Invalid)
+        match fetched {
+            // Kafka notes its high watermark before it reads, so a batch that was committed meanwhile lies above it. The next
+            // response has the higher value.
+            Err(SourceBatchError::Uncommitted { .. }) => Fetched::Nothing,
+            fetched => fetched.unwrap_or_else(Fetched::Invalid),
+        }
+    }
+
+    fn search(&self, end: Offset, records: &[u8], high_watermark: Offset) -> Result<Fetched, SourceBatchError> {
+        let start = straddling(records, self.offset).map_or(self.offset, |first| first.header.base_offset);
+        let Some(valid) = MirroredBatches::from_response(records, high_watermark, start, self.leader_epoch)? else {
+            return Ok(Fetched::Nothing);
+        };
+        let with_values = Batches::new(valid.bytes())
+            .map_while(Result::ok)
+            .take_while(|batch| batch.header.base_offset < end)
+            .filter(has_value);
+        let last_value_end = with_values.last().map(|batch| batch.header.next_offset());
+        Ok(Fetched::Remaining(Remaining { last_value_end, read_end: valid.offsets().end }))
     }
 
     fn copy(&self, records: &[u8], high_watermark: Offset) -> Result<Fetched, SourceBatchError> {
@@ -89,7 +123,7 @@ impl FetchPlan {
         else {
             return Ok(Fetched::Nothing);
         };
-        let mut originals = odradek_records::Batches::new(records).map_while(Result::ok);
+        let mut originals = Batches::new(records).map_while(Result::ok);
         let last = originals.find(|batch| batch.header.next_offset() == batches.offsets().end);
         let source_epoch = last.map_or(-1, |batch| batch.header.partition_leader_epoch);
         Ok(Fetched::Batches { batches, source_epoch, trimmed_from: None })
@@ -114,7 +148,7 @@ impl FetchPlan {
             compare_trimmed(ours, theirs, &trimmed.headers().next().expect("there is at least one batch"))
         } else {
             let has_same_range = (ours.base_offset, ours.last_offset()) == (theirs.base_offset, theirs.last_offset());
-            let is_same = ours.crc == theirs.crc || is_compacted(ours) || is_compacted(theirs);
+            let is_same = ours.crc == theirs.crc || may_differ_by_compaction(ours, theirs);
             equal_if(has_same_range && producer(ours) == producer(theirs) && is_same)
         };
         Ok(Fetched::Compared(comparison, theirs.partition_leader_epoch))
@@ -135,7 +169,7 @@ fn compare_trimmed(ours: &BatchHeader, original: &BatchHeader, trimmed: &BatchHe
     }
     let contents =
         |batch: &BatchHeader| (batch.last_offset(), batch.record_count, batch.base_timestamp, batch.max_timestamp);
-    let is_same = contents(ours) == contents(trimmed) || is_compacted(ours) || is_compacted(original);
+    let is_same = contents(ours) == contents(trimmed) || may_differ_by_compaction(ours, original);
     equal_if(producer(ours) == producer(trimmed) && is_same)
 }
 
@@ -145,6 +179,20 @@ fn equal_if(is_equal: bool) -> Comparison {
 
 fn producer(batch: &BatchHeader) -> (i64, i16, i32, bool) {
     (batch.producer_id, batch.producer_epoch, batch.base_sequence, batch.is_control())
+}
+
+fn has_value(batch: &Batch<'_>) -> bool {
+    !batch.header.is_control()
+        && batch.records().is_ok_and(|records| records.iter().flatten().any(|record| record.value.is_some()))
+}
+
+/// A cleaner only removes records, so it never raises the newest timestamp of a batch.
+fn may_differ_by_compaction(one: &BatchHeader, other: &BatchHeader) -> bool {
+    match (is_compacted(one), is_compacted(other)) {
+        (true, false) => one.max_timestamp <= other.max_timestamp,
+        (false, true) => other.max_timestamp <= one.max_timestamp,
+        (are_compacted, _) => are_compacted,
+    }
 }
 
 /// Whether a cleaner has removed records of the batch, or has given it a delete horizon. Both change the checksum.

@@ -15,12 +15,13 @@ mod fetch_plan;
 mod planted;
 mod problem;
 mod progress;
+mod source_leader;
 mod source_offsets;
 mod topics;
 
 pub use copier::{CopierAction, CopyRules, LocalLog, PartitionCopier, PartitionReport};
-pub use fetch_plan::{Comparison, FetchPlan, Fetched, SourceResponse};
+pub use fetch_plan::{Comparison, FetchPlan, Fetched, Remaining, SourceResponse};
 pub use planted::{Planted, PlantedBug};
 pub use problem::{Problem, Reason};
-pub use progress::{Listing, Progress, SyncPoint, TopicSummary, copied_topics};
+pub use progress::{Listing, Progress, Reports, SyncPoint, TopicSummary, copied_topics};
 pub use topics::{SourceTopic, TopicAction, copied_settings, topic_action};

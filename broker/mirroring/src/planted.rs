@@ -16,16 +16,28 @@ pub enum PlantedBug {
     GapWithoutClearing,
     /// A leader copies past a gap that may have contained the marker of an open transaction.
     MissingMarkerIgnored,
+    /// A leader whose last batch the source has deleted appends before it has deleted its own records.
+    UnprovenRecordsKept,
+    /// A leader whose last batch the source has compacted away continues without any other proof.
+    CompactedHistoryBelieved,
+    /// A partition reaches the sync point with the first high watermark of a new leader of the source.
+    LowHighWatermarkBelieved,
+    /// A partition reaches the sync point with responses of a leader that no other broker of the source has confirmed since.
+    CutOffLeaderBelieved,
     /// A leader follows the source's log start at once.
     DeletionNotDelayed,
     /// A partition reaches the sync point with its high watermark instead of its last stable offset.
     SyncPointIgnoresTransactions,
+    /// The sync point may be later than the last listing of the source's partitions.
+    SyncPointAheadOfListing,
     /// The offsets of groups are stored as soon as they are read.
     GroupsAheadOfSyncPoint,
     /// The offsets of groups are read without `require_stable`.
     UnstableOffsetsCopied,
     /// A promotion ends without waiting for the source's newest records.
     PromotionWithoutWaiting,
+    /// A promotion ends without a last copy of the groups.
+    PromotionWithoutGroups,
     /// Each existing topic passes its check.
     CheckAlwaysPasses,
 }

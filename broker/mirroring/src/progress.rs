@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use odradek_metadata::{Image, MirrorCheck, MirrorImage, MirrorState, MirrorStep, MirroredTopic, TopicImage};
-use odradek_model::{LeaderEpoch, MonotonicTime, Offset, TopicId, TopicIdPartition};
+use odradek_model::{LeaderEpoch, MonotonicTime, Offset, TopicId};
 
 use crate::copier::PartitionReport;
 use crate::planted::{Planted, PlantedBug};
@@ -16,12 +16,15 @@ use crate::problem::Reason;
 use crate::topics::SourceTopic;
 
 /// A first copy has caught up once all partitions have reached a moment that is at most this old. An older one would set the
-/// mirror's sync point back by as much.
-const MAX_CAUGHT_UP_AGE_MS: i64 = 10_000;
+/// mirror's sync point back by as much. The lookups of the source's leaders may be 15 s apart.
+const MAX_CAUGHT_UP_AGE_MS: i64 = 20_000;
 /// A description names an open transaction that has held back a partition for this time, which is the clients' default timeout.
 const LONG_TRANSACTION_MS: i64 = 60_000;
-/// A promotion trusts only responses that are at most this old. An idle fetch takes half a second.
-const MAX_PROMOTION_AGE_MS: i64 = 3_000;
+/// A promotion trusts only responses that are at most this old. The source's leaders are looked up every second then.
+const MAX_PROMOTION_AGE_MS: i64 = 5_000;
+
+/// The leaders' reports for each topic, by the index of the partition.
+pub type Reports = BTreeMap<TopicId, Vec<Option<PartitionReport>>>;
 
 /// The topics of the source that match the patterns.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -68,7 +71,7 @@ pub struct Progress {
     /// When the source has last listed each topic that is copied.
     last_listed: BTreeMap<TopicId, MonotonicTime>,
     /// The reports of the last poll, and when it began.
-    reports: BTreeMap<TopicIdPartition, PartitionReport>,
+    reports: Reports,
     polled: MonotonicTime,
     complete: BTreeMap<TopicId, CompleteTopic>,
     planted: Planted,
@@ -120,7 +123,7 @@ impl Progress {
     }
 
     /// Takes the reports of a poll that began at `polled`.
-    pub fn set_reports(&mut self, reports: BTreeMap<TopicIdPartition, PartitionReport>, polled: MonotonicTime) {
+    pub fn set_reports(&mut self, reports: Reports, polled: MonotonicTime) {
         (self.reports, self.polled) = (reports, polled);
     }
 
@@ -129,7 +132,8 @@ impl Progress {
     /// It is never later than the listing, since the source may have added partitions after that.
     pub fn sync_point(&self, image: &Image, mirror: &MirrorImage) -> Option<SyncPoint> {
         let listing = self.listing.as_ref()?;
-        let mut point = SyncPoint { at: listing.asked, topics: BTreeSet::new() };
+        let at = if self.planted.has(PlantedBug::SyncPointAheadOfListing) { self.polled } else { listing.asked };
+        let mut point = SyncPoint { at, topics: BTreeSet::new() };
         for (topic, mirrored) in copied_topics(image, mirror) {
             let last_listed = self.last_listed.get(&topic.id).unwrap_or(&listing.asked);
             let is_gone = listing.asked.millis_since(*last_listed) > self.unlisted_ms;
@@ -168,15 +172,15 @@ impl Progress {
         (is_copied && is_verified && listed.id == mirrored.source_topic_id).then_some(report.high_watermark)
     }
 
-    /// Whether a promotion waits only for the groups.
-    pub fn awaits_groups(&self) -> bool {
-        self.complete.values().any(|topic| !topic.has_groups)
+    /// The topics whose promotion waits only for the groups.
+    pub fn awaiting_groups(&self) -> impl Iterator<Item = TopicId> {
+        self.complete.iter().filter(|(_, topic)| !topic.has_groups).map(|(id, _)| *id)
     }
 
-    /// Notes a copy of all groups, which were read from `asked` on. It has missed offsets of the `incomplete` topics.
-    pub fn set_groups_copied(&mut self, asked: MonotonicTime, incomplete: &BTreeSet<TopicId>) {
+    /// Notes that the final offsets of all groups for these topics are stored, and were read from `asked` on.
+    pub fn set_groups_copied(&mut self, asked: MonotonicTime, topics: &BTreeSet<TopicId>) {
         for (id, topic) in &mut self.complete {
-            topic.has_groups |= asked >= topic.since && !incomplete.contains(id);
+            topic.has_groups |= asked >= topic.since && topics.contains(id);
         }
     }
 
@@ -212,7 +216,10 @@ impl Progress {
                         previous.remove(&id).filter(|was| was.ends == ends && was.leader_epochs == leader_epochs);
                     let complete =
                         earlier.unwrap_or(CompleteTopic { since: now, leader_epochs, ends, has_groups: false });
-                    if complete.has_groups
+                    // Even without groups to wait for, the source has to confirm that state once more.
+                    if (complete.has_groups || self.planted.has(PlantedBug::PromotionWithoutGroups))
+                        && (all(&|report| is_newer(report, self.polled.millis_since(complete.since)))
+                            || self.planted.has(PlantedBug::PromotionWithoutWaiting))
                         && self.listing.as_ref().is_some_and(|listing| listing.asked >= complete.since)
                     {
                         let (leader_epochs, ends) = (complete.leader_epochs.clone(), complete.ends.clone());
@@ -295,14 +302,16 @@ impl Progress {
     }
 
     fn report(&self, topic: &TopicImage, partition: i32) -> Option<&PartitionReport> {
-        let leader_epoch = topic.partitions.get(usize::try_from(partition).ok()?)?.leader_epoch;
-        self.reports
-            .get(&TopicIdPartition { topic: topic.id, partition })
-            .filter(|report| report.leader_epoch == leader_epoch)
+        let index = usize::try_from(partition).ok()?;
+        let leader_epoch = topic.partitions.get(index)?.leader_epoch;
+        self.reports.get(&topic.id)?.get(index)?.as_ref().filter(|report| report.leader_epoch == leader_epoch)
     }
 
     fn reports_of<'a>(&'a self, topic: &'a TopicImage) -> impl Iterator<Item = Option<&'a PartitionReport>> {
-        (0..topic.partitions.len() as i32).map(|partition| self.report(topic, partition))
+        let mut reports = self.reports.get(&topic.id).map_or(&[][..], Vec::as_slice).iter();
+        topic.partitions.iter().map(move |partition| {
+            reports.next()?.as_ref().filter(|report| report.leader_epoch == partition.leader_epoch)
+        })
     }
 }
 

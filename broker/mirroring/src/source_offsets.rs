@@ -19,8 +19,7 @@ pub(crate) struct HighWatermarks {
 }
 
 impl HighWatermarks {
-    /// Notes the response to a request that was sent at `asked`. A lower value than before comes from a new leader that does not
-    /// know the real one yet, and proves nothing.
+    /// Notes that the source had committed nothing above `high_watermark` at the moment `asked`. A lower value than before proves nothing.
     pub(crate) fn observe(&mut self, high_watermark: Offset, asked: MonotonicTime, now: MonotonicTime) {
         if self.highest().is_some_and(|highest| high_watermark < highest) {
             return;
@@ -31,6 +30,13 @@ impl HighWatermarks {
         let asked = self.newest.map_or(asked, |(_, earlier)| asked.max(earlier));
         self.newest = Some((high_watermark, asked));
         self.awaited = self.awaited.or(self.newest);
+    }
+
+    /// Forgets the reports above the source's real high watermark. It has lost those records before they were copied.
+    pub(crate) fn forget_above(&mut self, high_watermark: Offset) {
+        if self.highest().is_some_and(|highest| highest > high_watermark) {
+            *self = Self { reached: self.reached, ..Self::default() };
+        }
     }
 
     /// Notes our own last stable offset.

@@ -94,6 +94,8 @@ pub enum PlantedBug {
     MirrorEndWithoutClearing,
     /// That leader does not abort the source's open transactions, so their records look committed.
     MirrorEndWithoutAborts,
+    /// The download of a mirrored partition ends the source's open transactions, at offsets that the source uses.
+    MirrorDownloadWritesMarkers,
 }
 
 /// The planted bug that is switched on, if any.

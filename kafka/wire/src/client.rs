@@ -6,7 +6,7 @@ pub mod tls;
 mod tls_files;
 
 use std::io;
-use std::pin::pin;
+use std::pin::{Pin, pin};
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
@@ -251,17 +251,33 @@ impl Connection {
     /// Sends the frame of a request that the caller has encoded, and returns the frame of the response. Both lack their sizes.
     /// The call does not time out while a large response is arriving. The caller checks the correlation id.
     ///
+    /// `admit` gets the size of the response before its body is read, and may wait for memory. That wait has no timeout here.
+    ///
     /// # Errors
     /// Fails if the connection is closed or breaks, the timeout expires, or the response is too large.
-    pub async fn call_frame(
+    pub async fn call_frame<Admitted: Future<Output = ()>>(
         &mut self,
         request: Bytes,
         limit: Duration,
         max_response_size: usize,
+        admit: impl FnOnce(usize) -> Admitted,
     ) -> Result<Bytes, ClientError> {
         let size = i32::try_from(request.len()).map_err(|_| io::Error::from(io::ErrorKind::InvalidInput))?;
         let segments = vec![Bytes::copy_from_slice(&size.to_be_bytes()), request];
-        self.exchange("the request", segments, limit, Some(FETCH_PROGRESS_BYTES), max_response_size).await
+        let mut stream = self.stream.take().ok_or(ClientError::Closed)?;
+        let (step, received) = ("the request", AtomicUsize::new(0));
+        let head = timeout(limit, async {
+            stream.write(segments).await?;
+            read_size(&mut stream, max_response_size, 0).await
+        });
+        let (frame, size) = head.await.map_err(|_| ClientError::TimedOut { step, limit })??;
+        admit(size).await;
+        let frame = {
+            let body = pin!(read_body(&mut stream, frame, size, &received));
+            wait_for_frame(body, step, limit, Some(FETCH_PROGRESS_BYTES), &received).await?
+        };
+        self.stream = Some(stream);
+        Ok(frame)
     }
 
     async fn call_within<R: PeerRequest>(
@@ -338,21 +354,12 @@ impl Connection {
         let usual_size = self.usual_size;
         let received = AtomicUsize::new(0);
         let frame = {
-            let mut exchanged = pin!(async {
+            let exchanged = pin!(async {
                 stream.write(segments).await?;
-                read_frame(&mut stream, max, usual_size, &received).await
+                let (frame, size) = read_size(&mut stream, max, usual_size).await?;
+                read_body(&mut stream, frame, size, &received).await
             });
-            let mut before = 0;
-            loop {
-                if let Ok(frame) = timeout(limit, exchanged.as_mut()).await {
-                    break frame?;
-                }
-                let total = received.load(Ordering::Relaxed);
-                if progress_bytes.is_none_or(|needed| total - before < needed) {
-                    return Err(ClientError::TimedOut { step, limit });
-                }
-                before = total;
-            }
+            wait_for_frame(exchanged, step, limit, progress_bytes, &received).await?
         };
         self.usual_size = frame.len().max(usual_size / 2);
         self.stream = Some(stream);
@@ -398,14 +405,30 @@ fn check_correlation(expected: i32, received: i32) -> Result<(), ClientError> {
     if received == expected { Ok(()) } else { Err(ClientError::CorrelationId { expected, received }) }
 }
 
-/// Reads a frame of at most `max` bytes. The buffer grows with the received data. A short frame, or one about as long
-/// as the last ones, needs a single read. `received` is set to the bytes that have arrived.
-async fn read_frame(
-    stream: &mut ClientStream,
-    max: usize,
-    usual_size: usize,
+/// Waits for `limit`, and for as long again whenever `received` has risen by `progress_bytes` meanwhile.
+async fn wait_for_frame(
+    mut frame: Pin<&mut impl Future<Output = Result<Bytes, ClientError>>>,
+    step: &'static str,
+    limit: Duration,
+    progress_bytes: Option<usize>,
     received: &AtomicUsize,
 ) -> Result<Bytes, ClientError> {
+    let mut before = 0;
+    loop {
+        if let Ok(frame) = timeout(limit, frame.as_mut()).await {
+            return frame;
+        }
+        let total = received.load(Ordering::Relaxed);
+        if progress_bytes.is_none_or(|needed| total - before < needed) {
+            return Err(ClientError::TimedOut { step, limit });
+        }
+        before = total;
+    }
+}
+
+/// Reads the size of a frame of at most `max` bytes, and returns it with the bytes that have followed it. A short frame, or one
+/// about as long as the last ones, is complete after this single read.
+async fn read_size(stream: &mut ClientStream, max: usize, usual_size: usize) -> Result<(BytesMut, usize), ClientError> {
     // Allocate nothing while waiting for the response.
     stream.readable().await?;
     let expected = (SIZE_LENGTH + usual_size).next_power_of_two();
@@ -415,6 +438,16 @@ async fn read_frame(
     }
     let size = frame::check_size([frame[0], frame[1], frame[2], frame[3]], max)?;
     frame.advance(SIZE_LENGTH);
+    Ok((frame, size))
+}
+
+/// Reads the rest of a frame. The buffer grows with the received data. `received` is set to the bytes that have arrived.
+async fn read_body(
+    stream: &mut ClientStream,
+    mut frame: BytesMut,
+    size: usize,
+    received: &AtomicUsize,
+) -> Result<Bytes, ClientError> {
     while frame.len() < size {
         received.store(frame.len(), Ordering::Relaxed);
         // Grow by a factor of four, to copy large responses of other brokers less often.

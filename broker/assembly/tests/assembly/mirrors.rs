@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 //! Mirrors between two clusters of real brokers (docs/protocol/mirrors.md).
 #![allow(clippy::unwrap_used, reason = "a panic fails the test")]
+mod open_offsets;
 mod security;
 mod site;
 mod standby;
@@ -20,8 +21,7 @@ use odradek_wire::messages::{
     FindCoordinatorRequest, InitProducerIdRequest, MirrorProblem, ProduceRequest, ReplacedConfig, ReplacedConfigs,
 };
 
-use self::site::{Site, has_problem, name};
-use crate::support::cluster::Cluster;
+use self::site::{Clusters, Site, has_problem, name};
 use crate::support::{batch, connect, now_ms, produce_request, start};
 
 const ORDERS: &str = "shop.orders";
@@ -112,10 +112,7 @@ async fn assert_read_only(site: &mut Site) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn topics_and_groups_move_with_their_offsets_and_are_writable_after_the_promotion() {
-    let folder = tempfile::tempdir().unwrap();
-    let ((broker, address), mut cluster) = tokio::join!(start(folder.path()), Cluster::start());
-    let mut old = Site::connect(address).await;
-    let mut new = Site::connect(cluster.brokers[0].as_ref().unwrap().address("plain").unwrap()).await;
+    let (clusters, mut old, mut new) = Clusters::start().await;
     old.create_topic(ORDERS).await;
     old.create_topic("other").await;
     let (old_producer, _) = write_as_first_producer(&mut old, "old").await;
@@ -163,8 +160,7 @@ async fn topics_and_groups_move_with_their_offsets_and_are_writable_after_the_pr
     assert!(first >= 17 && second == first + 3, "{first}, {second}");
     let expected: Vec<_> = (first..first + 8).map(|offset| (offset, "new".to_owned())).collect();
     assert_eq!(new.records(ORDERS, 17).await, expected);
-    cluster.kill_all().await;
-    broker.kill().await;
+    clusters.kill().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

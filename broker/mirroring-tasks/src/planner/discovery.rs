@@ -27,10 +27,12 @@ use crate::source::{Client, Source, metadata_request, problem_of_code};
 const MAX_LISTED_TOPICS: usize = 20_000;
 /// The topics of one DescribeConfigs request.
 const MAX_DESCRIBED_TOPICS: usize = 500;
-/// The source's ends of promoted topics are read in every sixth listing, which is every 30 s.
+/// A listing and the poll that follows it take time for each partition. So the pause between two listings is 5 s for each 3,000
+/// partitions of the source, but at most 15 s, which leaves time to create a new topic within 30 s.
+const PARTITIONS_PER_PAUSE: usize = 3_000;
+const MAX_PAUSE_FACTOR: usize = 3;
+/// The source's ends of promoted topics are read every 30 s.
 const PROMOTED_CHECK_FACTOR: u32 = 6;
-/// Every third listing comes from another broker. One that does not respond delays that listing, and with it the sync point.
-const OTHER_BROKER_FACTOR: u32 = 3;
 /// The bit of Read in `topic_authorized_operations`.
 const READ_BIT: i32 = 1 << 3;
 
@@ -49,7 +51,6 @@ struct Memory {
     settings: BTreeMap<TopicId, (MonotonicTime, Option<Problem>)>,
     written_after_promotion: BTreeMap<String, Problem>,
     promoted_checked: Option<MonotonicTime>,
-    broker_changed: Option<MonotonicTime>,
 }
 
 impl Planner {
@@ -63,20 +64,14 @@ impl Planner {
             // A flood of topics at the source must not keep the controller busy.
             let took = Duration::from_millis(self.context.now().millis_since(began) as u64);
             sleep(took.clamp(SHORT_PAUSE, self.context.timings().discovery.max(SHORT_PAUSE))).await;
-            let _ =
-                timeout(self.context.timings().discovery.saturating_sub(SHORT_PAUSE), self.wake_discovery.notified())
-                    .await;
+            let pause = self.state.lock().listing_pause.saturating_sub(SHORT_PAUSE);
+            let _ = timeout(pause, self.wake_discovery.notified()).await;
         }
     }
 
     async fn discover(&self, client: &mut Client, memory: &mut Memory, asked: MonotonicTime) -> Result<(), Problem> {
         let (_, mirror) = self.current();
-        let with_same_broker_ms = asked.millis_since(*memory.broker_changed.get_or_insert(asked));
-        if with_same_broker_ms >= millis(self.context.timings().discovery * OTHER_BROKER_FACTOR) {
-            memory.broker_changed = Some(asked);
-            client.ask_another_broker();
-        }
-        let response = list_all(&self.context, client, mirror.source_cluster_id.as_deref()).await?;
+        let (response, is_confirmed) = list_all(&self.context, client, mirror.source_cluster_id.as_deref()).await?;
         let topics = matching_topics(&response, &mirror.spec)?;
         if mirror.source_cluster_id.is_none() {
             if topics.is_empty() {
@@ -105,8 +100,14 @@ impl Planner {
         problems.extend(memory.written_after_promotion.clone());
         let has_nothing = topics.is_empty() && !image.mirrored_topics().any(|(_, topic)| topic.mirror_id == mirror.id);
         let mut state = self.state.lock();
-        state.progress.set_listing(&image, &mirror, Listing { asked, topics });
+        // A single broker may be cut off and lack new partitions, so its listing must not advance the sync point.
+        if is_confirmed {
+            state.progress.set_listing(&image, &mirror, Listing { asked, topics });
+        }
         state.topic_problems = problems;
+        let partitions: usize = response.topics.iter().map(|topic| topic.partitions.len()).sum();
+        let factor = (partitions / PARTITIONS_PER_PAUSE).clamp(1, MAX_PAUSE_FACTOR);
+        state.listing_pause = self.context.timings().discovery * factor as u32;
         if has_nothing { Err(no_match()) } else { Ok(()) }
     }
 
@@ -260,16 +261,35 @@ fn follow(
     (settings != mirrored.settings).then_some(MirrorStep::SetSettings { topic: id, settings })
 }
 
+/// All topics that two of the source's brokers list, and whether both have responded.
 async fn list_all(
     context: &Context,
     client: &mut Client,
     cluster_id: Option<&str>,
-) -> Result<MetadataResponse, Problem> {
-    let response = client.metadata(None, cluster_id).await?;
+) -> Result<(MetadataResponse, bool), Problem> {
+    let lookup = client.lookup(None, cluster_id).await?;
+    let response = lookup.responses.into_iter().reduce(merge_listings).expect("a lookup has a response");
     if response.cluster_id.as_deref() == Some(context.parts.cluster_id.as_str()) {
         return Err(Problem::new(Reason::SourceUnsupported, "the source is this cluster itself; correct its address"));
     }
-    Ok(response)
+    Ok((response, lookup.is_confirmed))
+}
+
+/// Each topic gets the higher number of partitions. One with two ids is left out, since nothing shows which of them is the newer one.
+fn merge_listings(mut one: MetadataResponse, other: MetadataResponse) -> MetadataResponse {
+    let mut topics = std::mem::take(&mut one.topics);
+    topics.extend(other.topics);
+    topics.retain(|topic| topic.error_code == 0);
+    topics.sort_by(|one, next| {
+        (one.name.as_deref(), next.partitions.len()).cmp(&(next.name.as_deref(), one.partitions.len()))
+    });
+    topics.dedup_by(|later, kept| {
+        if later.name == kept.name && later.topic_id != kept.topic_id {
+            kept.partitions.clear();
+        }
+        later.name == kept.name
+    });
+    MetadataResponse { topics, ..one }
 }
 
 fn matching_topics(response: &MetadataResponse, spec: &MirrorSpec) -> Result<BTreeMap<String, SourceTopic>, Problem> {
@@ -410,7 +430,7 @@ async fn add_planned_topics(
     mut client: Client,
     description: &mut MirrorDescription,
 ) -> Result<(), Problem> {
-    let response = list_all(context, &mut client, None).await?;
+    let (response, _) = list_all(context, &mut client, None).await?;
     description.source_cluster_id = response.cluster_id.clone().unwrap_or_default();
     let (topics, image) = (matching_topics(&response, spec)?, context.parts.replicas.image());
     let mirror = MirrorImage {

@@ -9,6 +9,7 @@ use odradek_model::{MonotonicTime, Offset, TopicIdPartition};
 use odradek_records::MirroredBatches;
 use odradek_replication_tasks::Replica;
 
+use super::links::Question;
 use super::{Event, MAX_RUNNING_READS, RETRY_MS, Target, Worker};
 use crate::context::Context;
 
@@ -32,7 +33,7 @@ impl Worker {
         while let Some(led) = self.partitions.get_mut(&key) {
             let may_read = self.running_reads < MAX_RUNNING_READS;
             let Some(action) = led.copier.next_action(&log, led.route.is_some() && may_read, now) else {
-                must_retry = !may_read && led.copier.is_unverified();
+                must_retry = !may_read && led.copier.needs_read();
                 break;
             };
             let target = led.target(key);
@@ -50,13 +51,14 @@ impl Worker {
     fn start(&mut self, action: CopierAction, target: Target, replica: Arc<Replica>, now: MonotonicTime) {
         let context = Arc::clone(&self.context);
         match action {
-            CopierAction::ReadLastBatch => {
+            CopierAction::ReadLastBatch(end) => {
                 self.running_reads += 1;
                 self.jobs.spawn(async move {
-                    Event::LastBatch(target, context.parts.logs.last_batch(&replica, target.leader_epoch).await)
+                    Event::LastBatch(target, context.parts.logs.last_batch(&replica, target.leader_epoch, end).await)
                 });
             }
-            CopierAction::AskForLogStart => self.ask_for_log_start(target, now),
+            CopierAction::AskForLogStart => self.ask(Question::LogStart, target, now),
+            CopierAction::AskForHighWatermark => self.ask(Question::HighWatermark, target, now),
             CopierAction::DeleteBelow(offset) => self.jobs.spawn(async move {
                 Event::Deleted(
                     target,

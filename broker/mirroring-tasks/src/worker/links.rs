@@ -4,27 +4,27 @@
 //! A partition leaves its link's session while its last response is not committed. So a slow follower delays only its own
 //! partitions, and at most one response of each partition is uncommitted.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use odradek_mirroring::{FetchPlan, PartitionCopier, Problem, Reason};
 use odradek_model::{MonotonicTime, Offset, TopicIdPartition};
 use odradek_wire::Text;
-use odradek_wire::messages::EARLIEST_TIMESTAMP;
+use odradek_wire::messages::{EARLIEST_TIMESTAMP, LATEST_TIMESTAMP};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use super::{Event, Led, Target, Worker};
 use crate::session::{Changes, FetchOutcomes, Outcome, Session, Wanted};
-use crate::source::Source;
+use crate::source::{MAX_FETCH_RESPONSE_BYTES, Source};
 
 /// How long the source may hold a fetch without records. A partition that joins the session waits at most as long.
 const IDLE_WAIT_MS: i32 = 500;
 /// How long a link waits for its writes before it fetches without their partitions, and how long the source may hold that fetch.
 const WRITE_WAIT_MS: i32 = 50;
-/// No fetch begins while the worker's uncommitted batches are larger. With the responses in flight, this bounds its memory.
+/// No fetch begins while the worker's uncommitted batches are larger. With the [`ResponseBudget`], this bounds its memory.
 const MAX_UNCOMMITTED_BYTES: usize = 64 << 20;
-/// The most fetches in flight whose previous response was large. Each may return 16 MiB.
-const MAX_BUSY_LINKS: usize = 4;
-const LARGE_RESPONSE_BYTES: usize = 1 << 20;
+/// The size of the [`ResponseBudget`]: eight full responses, or the largest possible one.
+const MAX_RESPONSES_BYTES: usize = 128 << 20;
+const _: () = assert!(MAX_RESPONSES_BYTES >= MAX_FETCH_RESPONSE_BYTES);
 /// The longest `throttle_time_ms` that is obeyed.
 const MAX_THROTTLE_MS: i32 = 30_000;
 /// After this time, it is reported that the source's quota rejects all fetches. Kafka measures a quota over 11 s.
@@ -32,14 +32,43 @@ const QUOTA_TIMEOUT_MS: i64 = 30_000;
 /// The pause after a response that was of no use, and after which the source may respond at once in the same way.
 const USELESS_RESPONSE_PAUSE_MS: i32 = 20;
 
+/// The memory that all links share for large responses. A source may have 256 brokers, which may all respond at once.
+pub(super) struct ResponseBudget {
+    free: Arc<Semaphore>,
+    /// The shares of the responses that have arrived. They return only while the uncommitted batches are below their limit.
+    held: Vec<OwnedSemaphorePermit>,
+}
+
+impl Default for ResponseBudget {
+    fn default() -> Self {
+        Self { free: Arc::new(Semaphore::new(MAX_RESPONSES_BYTES)), held: Vec::new() }
+    }
+}
+
+/// An offset that ListOffsets returns.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Question {
+    LogStart,
+    HighWatermark,
+}
+
+/// What a link does in one job.
+enum Job {
+    /// Asks for these partitions, each with its name and its leader epoch at the source.
+    Ask(Question, Vec<(Text, i32, i32)>),
+    /// Fetches with these changes and this maximum wait.
+    Fetch(Changes, i32),
+}
+
 #[derive(Default)]
 pub(super) struct Link {
     /// `None` without a connection, and while a job has it.
     session: Option<Session>,
     is_running: bool,
     changes: Changes,
-    /// The partitions whose log starts are wanted, each with its name and its leader epoch at the source.
-    questions: Vec<(Target, (Text, i32, i32))>,
+    questions: Vec<(Question, Target, (Text, i32, i32))>,
+    /// Whether the last job has asked questions.
+    has_asked: bool,
     /// The number of fetches that have begun.
     requests: u64,
     /// The number of the last successful fetch, and when it began.
@@ -49,20 +78,19 @@ pub(super) struct Link {
     writes: usize,
     responded: Option<MonotonicTime>,
     not_before: Option<MonotonicTime>,
-    was_large: bool,
 }
 
 pub(super) struct LinkResult {
     address: Arc<str>,
     asked: MonotonicTime,
-    targets: Vec<Target>,
+    questions: Vec<(Question, Target)>,
     outcome: Result<Exchange, Problem>,
 }
 
 struct Exchange {
     session: Session,
-    log_starts: Vec<Result<Offset, Problem>>,
-    /// `None` if the job has only asked for log starts.
+    answers: Vec<Result<Offset, Problem>>,
+    /// `None` if the job has only asked questions.
     fetched: Option<FetchOutcomes>,
 }
 
@@ -95,6 +123,22 @@ impl Link {
         self.throttled_since = is_throttled.then(|| self.throttled_since.unwrap_or(now));
     }
 
+    /// The next job, and the copiers that wait for its answers. A request may name a partition only once, so it has one kind of question.
+    /// Questions and fetches take turns, so that neither can hold back the other.
+    fn take_job(&mut self, may_fetch: bool) -> (Job, Vec<(Question, Target)>) {
+        let first = self.questions.first().filter(|_| !(self.has_asked && may_fetch));
+        self.has_asked = first.is_some();
+        let Some(&(kind, ..)) = first else {
+            self.requests += 1;
+            let max_wait_ms = if self.writes > 0 { WRITE_WAIT_MS } else { IDLE_WAIT_MS };
+            return (Job::Fetch(std::mem::take(&mut self.changes), max_wait_ms), Vec::new());
+        };
+        let taken = self.questions.extract_if(.., |(question, ..)| *question == kind);
+        let (questions, partitions) =
+            taken.map(|(question, target, partition)| ((question, target), partition)).unzip();
+        (Job::Ask(kind, partitions), questions)
+    }
+
     fn has_partitions(&self) -> bool {
         match &self.session {
             Some(session) => session.has_partitions(&self.changes),
@@ -116,28 +160,30 @@ impl Worker {
         }
     }
 
-    pub(super) fn ask_for_log_start(&mut self, target: Target, now: MonotonicTime) {
+    pub(super) fn ask(&mut self, question: Question, target: Target, now: MonotonicTime) {
         let led = &self.partitions[&target.key];
         let Some(route) = &led.route else {
             let problem = Problem::new(Reason::SourceUnavailable, "the partition has no leader at the source");
             return self.with_copier(target, |copier| copier.on_error(problem, now));
         };
-        let question = (led.name.clone(), route.key.partition, route.leader_epoch);
+        let partition = (led.name.clone(), route.key.partition, route.leader_epoch);
         let link = self.links.entry(Arc::clone(&route.address)).or_default();
-        link.questions.push((target, question));
+        link.questions.push((question, target, partition));
     }
 
     pub(super) fn drop_unused_links(&mut self) {
-        let used: BTreeSet<&Arc<str>> =
-            self.partitions.values().filter_map(|led| Some(&led.route.as_ref()?.address)).collect();
-        self.links.retain(|address, link| link.is_running || used.contains(address));
+        let routes = || self.partitions.values().filter_map(|led| led.route.as_ref());
+        self.links.retain(|address, link| link.is_running || routes().any(|route| route.address == *address));
     }
 
     /// Starts a job for each link that has work and may do it, and returns when another one may.
     pub(super) fn start_links(&mut self, now: MonotonicTime) -> Option<MonotonicTime> {
+        let has_room = self.uncommitted_bytes < MAX_UNCOMMITTED_BYTES;
+        if has_room {
+            self.responses.held.clear();
+        }
         let source = self.routes.source()?;
         let throttled = self.throttle.as_mut().and_then(|throttle| throttle.wait_until(now));
-        let mut busy = self.links.values().filter(|link| link.is_running && link.was_large).count();
         let mut idle: Vec<_> = self.links.iter_mut().filter(|(_, link)| !link.is_running).collect();
         idle.sort_by_key(|(_, link)| link.responded);
         let mut next = Vec::new();
@@ -146,42 +192,44 @@ impl Worker {
                 link.responded.filter(|_| link.writes > 0).map(|time| MonotonicTime(time.0 + i64::from(WRITE_WAIT_MS)));
             let not_before =
                 [throttled, link.not_before, writes_awaited].into_iter().flatten().max().filter(|time| now < *time);
-            let has_room =
-                self.uncommitted_bytes < MAX_UNCOMMITTED_BYTES && !(link.was_large && busy >= MAX_BUSY_LINKS);
             let wants_fetch = link.has_partitions() && has_room;
+            // The copiers that have started over since they asked would name their partitions twice.
+            let is_current =
+                |target: &Target| self.partitions.get(&target.key).is_some_and(|led| led.target(target.key) == *target);
+            link.questions.retain(|(_, target, _)| is_current(target));
             if link.questions.is_empty() && (!wants_fetch || not_before.is_some()) {
                 next.extend(not_before.filter(|_| wants_fetch));
                 continue;
             }
-            let (targets, questions): (Vec<_>, Vec<_>) = std::mem::take(&mut link.questions).into_iter().unzip();
-            let fetch = questions.is_empty().then(|| {
-                link.requests += 1;
-                (std::mem::take(&mut link.changes), if link.writes > 0 { WRITE_WAIT_MS } else { IDLE_WAIT_MS })
-            });
+            let (job, questions) = link.take_job(wants_fetch && not_before.is_none());
             link.is_running = true;
-            busy += usize::from(link.was_large);
             let (source, session, address) = (source.clone(), link.session.take(), Arc::clone(address));
+            let budget = Arc::clone(&self.responses.free);
             self.jobs.spawn(async move {
-                let outcome = exchange(&source, &address, session, &questions, fetch).await;
-                Event::Link(Box::new(LinkResult { address, asked: now, targets, outcome }))
+                let outcome = exchange(&source, &address, session, budget, job).await;
+                Event::Link(Box::new(LinkResult { address, asked: now, questions, outcome }))
             });
         }
         next.into_iter().min()
     }
 
-    pub(super) fn on_link(&mut self, LinkResult { address, asked, targets, outcome }: LinkResult, now: MonotonicTime) {
+    pub(super) fn on_link(
+        &mut self,
+        LinkResult { address, asked, questions, outcome }: LinkResult,
+        now: MonotonicTime,
+    ) {
         let link = self.links.get_mut(&address).expect("a running link is kept");
         (link.is_running, link.responded) = (false, Some(now));
-        let Exchange { session, log_starts, fetched } = match outcome {
+        let Exchange { mut session, answers, fetched } = match outcome {
             Ok(exchange) => exchange,
             Err(problem) => return self.on_lost_link(&address, &problem, now),
         };
+        self.responses.held.extend(session.connection.take_reservation());
         link.session = Some(session);
         if let Some(fetched) = fetched {
             let pause_ms = fetched.throttle_time_ms.clamp(0, MAX_THROTTLE_MS);
             link.not_before = Some(MonotonicTime(now.0 + i64::from(pause_ms)));
             link.note_quota(&fetched, now);
-            link.was_large = fetched.bytes > LARGE_RESPONSE_BYTES;
             if !fetched.is_rejected {
                 link.confirmed = Some((link.requests, asked));
             }
@@ -198,13 +246,14 @@ impl Worker {
                     link.not_before.max(Some(MonotonicTime(asked.0 + i64::from(USELESS_RESPONSE_PAUSE_MS))));
             }
         }
-        for (target, outcome) in targets.into_iter().zip(log_starts) {
+        for ((question, target), outcome) in questions.into_iter().zip(answers) {
             if outcome.is_err() {
                 self.routes.refresh_soon();
             }
-            self.with_copier(target, |copier| match outcome {
-                Ok(log_start) => copier.on_log_start(log_start, now),
-                Err(problem) => copier.on_error(problem, now),
+            self.with_copier(target, |copier| match (question, outcome) {
+                (Question::HighWatermark, outcome) => copier.on_high_watermark(outcome, now),
+                (Question::LogStart, Ok(log_start)) => copier.on_log_start(log_start, now),
+                (Question::LogStart, Err(problem)) => copier.on_error(problem, now),
             });
         }
     }
@@ -215,7 +264,8 @@ impl Worker {
         let is_current = |led: &&Led| {
             led.copier.fetch_plan() == Some(wanted.plan) && led.wanted.is_some_and(|(now, _)| now == wanted)
         };
-        let Some(target) = self.partitions.get(&key).filter(is_current).map(|led| led.target(key)) else {
+        let Some(target) = self.partitions.get(&key).map(Box::as_ref).filter(is_current).map(|led| led.target(key))
+        else {
             return false;
         };
         let Some((_, log)) = self.log_of(key) else {
@@ -230,7 +280,7 @@ impl Worker {
         self.with_copier(target, |copier| match outcome {
             Outcome::Response(response) => copier.on_response(response, &log, asked, (now, now_ms)),
             Outcome::OutOfRange => copier.on_out_of_range(),
-            Outcome::Diverged(end_offset) => copier.on_diverging_epoch(end_offset),
+            Outcome::Diverged(end_offset) => copier.on_diverging_epoch(end_offset, now),
             Outcome::Error(problem) => copier.on_error(problem, now),
         });
         self.partitions[&key].copier.fetch_plan() != Some(wanted.plan)
@@ -257,17 +307,16 @@ impl Worker {
     }
 }
 
-/// Asks for log starts, or fetches with these changes and this maximum wait.
 async fn exchange(
     source: &Source,
     address: &str,
     session: Option<Session>,
-    questions: &[(Text, i32, i32)],
-    fetch: Option<(Changes, i32)>,
+    budget: Arc<Semaphore>,
+    job: Job,
 ) -> Result<Exchange, Problem> {
     let mut session = match session {
         Some(session) => session,
-        None => Session::new(source.connect(address).await?),
+        None => Session::new(source.connect(address).await?.with_budget(budget)),
     };
     if !session.connection.is_open() {
         return Err(Problem::new(
@@ -275,12 +324,14 @@ async fn exchange(
             format!("the connection to {address} has ended; connecting again"),
         ));
     }
-    let Some((changes, max_wait_ms)) = fetch else {
-        let log_starts = session.connection.list_offsets(questions, EARLIEST_TIMESTAMP).await?;
-        return Ok(Exchange { session, log_starts, fetched: None });
+    let (answers, fetched) = match job {
+        Job::Ask(question, partitions) => {
+            let timestamp = if question == Question::LogStart { EARLIEST_TIMESTAMP } else { LATEST_TIMESTAMP };
+            (session.connection.list_offsets(&partitions, timestamp).await?, None)
+        }
+        Job::Fetch(changes, max_wait_ms) => (Vec::new(), Some(session.fetch(changes, max_wait_ms).await?)),
     };
-    let fetched = Some(session.fetch(changes, max_wait_ms).await?);
-    Ok(Exchange { session, log_starts: Vec::new(), fetched })
+    Ok(Exchange { session, answers, fetched })
 }
 
 #[cfg(test)]

@@ -113,7 +113,8 @@ impl DownloadJob {
             self.append(&self.empty_last_batch(), now_ms)?;
         }
         // A mirror fetches the markers from its source. If it has ended since, the next leader aborts the transactions.
-        let is_mirrored = self.log.latest_epoch().unwrap_or(0) < self.first_local_epoch;
+        let is_mirrored = self.log.latest_epoch().unwrap_or(0) < self.first_local_epoch
+            && !self.planted.has(PlantedBug::MirrorDownloadWritesMarkers);
         if !is_mirrored && !self.planted.has(PlantedBug::DownloadWithoutMarkers) {
             self.append(&self.markers(), now_ms)?;
         }

@@ -120,6 +120,7 @@ impl MirroredLogs for Logs {
         &'a self,
         replica: &'a Arc<Replica>,
         leader_epoch: LeaderEpoch,
+        end: Offset,
     ) -> PortFuture<'a, Result<Option<BatchHeader>, String>> {
         Box::pin(async move {
             let search = async {
@@ -127,7 +128,7 @@ impl MirroredLogs for Logs {
                 let wake = Arc::new(Notify::new());
                 let reader = TieredReader::new(self.tiering.as_deref()).waking(&wake);
                 let log = Arc::new(SearchedLog { key: replica.key(), view, reader, wake });
-                let offsets = (log.view.log_start_offset(), log.view.log_end_offset());
+                let offsets = (log.view.log_start_offset(), log.view.log_end_offset().min(end));
                 last_copied_batch(offsets, |offset| Arc::clone(&log).first_batch_from(offset)).await
             };
             let found = timeout(TIMEOUT, search).await;

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The logins of a mirror at its source, its stored credentials, and the permissions that it needs here.
+//! The logins of a mirror at its source, its stored credentials, and the permissions that it needs there and here.
 use std::path::Path;
 
 use odradek_admin::mirror::{self, MirrorView, SourceCredentials};
@@ -13,12 +13,16 @@ use odradek_model::{MirrorSource, MirrorSpec, NamePatterns, SourceAuthentication
 use odradek_wire::ErrorCode;
 use odradek_wire::messages::{AclCreation, CreateAclsRequest, MirrorProblem};
 
-use super::site::{Site, has_problem, strings};
+use super::site::{GROUP, Site, has_problem, strings};
 use crate::support::{config, start, try_start};
 
 const PASSWORD: &str = "hunter2-right";
 const WRONG_PASSWORD: &str = "hunter2-wrong";
 const KEY_FILE: &str = "mirror-credentials.key";
+const AUTHORIZER: (&str, &str) = ("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer");
+/// The resource type, the name and the pattern type of an ACL, with the ids of Kafka's protocol.
+type Resource<'a> = (i8, &'a str, i8);
+const CLUSTER: Resource = (4, "kafka-cluster", 3);
 
 /// A broker with the topic `orders`, and with the listeners `sasl` and `certificates`, which both have TLS.
 struct Source {
@@ -29,13 +33,13 @@ struct Source {
 }
 
 impl Source {
-    async fn start() -> Self {
+    async fn start(settings: &[(&str, &str)]) -> Self {
         let (folder, ca) = (tempfile::tempdir().unwrap(), Ca::new("source").unwrap());
         let identity = ca.sign("broker", &["127.0.0.1"], Validity::Always).unwrap();
         let (certificate, key) = identity.write(folder.path(), "broker").unwrap();
         let ca_file = folder.path().join("authority.pem");
         std::fs::write(&ca_file, ca.pem()).unwrap();
-        let mut config = config(&folder.path().join("data"), &[]);
+        let mut config = config(&folder.path().join("data"), settings);
         let sasl = SaslConfig { mechanisms: vec![SaslMechanism::Plain, SaslMechanism::ScramSha512], tokens: None };
         for (name, client_auth, sasl) in
             [("sasl", ClientAuth::None, Some(sasl)), ("certificates", ClientAuth::Required, None)]
@@ -73,6 +77,20 @@ impl Source {
     }
 }
 
+async fn allow(client: &mut Client, user: &str, operation: i8, (resource_type, name, pattern_type): Resource<'_>) {
+    let acl = AclCreation {
+        resource_type,
+        resource_name: name.into(),
+        resource_pattern_type: pattern_type,
+        principal: format!("User:{user}").into(),
+        host: "*".into(),
+        operation,
+        permission_type: 3,
+    };
+    let created = client.call(|_| CreateAclsRequest { creations: vec![acl.clone()] }).await.unwrap();
+    assert_eq!(created.results[0].error_code, 0);
+}
+
 fn assert_no_password(view: &MirrorView) {
     assert!(!format!("{view:?}").contains("hunter2"), "{view:#?}");
 }
@@ -88,7 +106,7 @@ fn is_stored(path: &Path, text: &str) -> bool {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_password_is_stored_encrypted_survives_a_restart_and_is_never_shown() {
     let folder = tempfile::tempdir().unwrap();
-    let (mut source, (broker, address)) = tokio::join!(Source::start(), start(folder.path()));
+    let (mut source, (broker, address)) = tokio::join!(Source::start(&[]), start(folder.path()));
     let mut site = Site::connect(address).await;
     let spec = source.spec("sasl", SourceAuthentication::ScramSha512);
     assert!(!folder.path().join(KEY_FILE).exists());
@@ -135,7 +153,7 @@ async fn a_password_is_stored_encrypted_survives_a_restart_and_is_never_shown() 
 async fn a_dry_run_logs_in_or_names_the_next_step() {
     use SourceAuthentication as Kind;
     let folder = tempfile::tempdir().unwrap();
-    let (source, (broker, address)) = tokio::join!(Source::start(), start(folder.path()));
+    let (source, (broker, address)) = tokio::join!(Source::start(&[]), start(folder.path()));
     let mut site = Site::connect(address).await;
     let identity = source.ca.sign("mirror", &[], Validity::Always).unwrap();
     let certificate = SourceCredentials {
@@ -179,8 +197,7 @@ async fn a_change_needs_alter_on_the_cluster_and_a_description_either_kind_of_de
         ("act", 9, false, false),
     ];
     let folder = tempfile::tempdir().unwrap();
-    let authorizer = ("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer");
-    let mut config = config(folder.path(), &[authorizer, ("super.users", "User:root")]);
+    let mut config = config(folder.path(), &[AUTHORIZER, ("super.users", "User:root")]);
     config.listeners[0].sasl = Some(SaslConfig { mechanisms: vec![SaslMechanism::Plain], tokens: None });
     let broker = try_start(config).await.unwrap();
     let bootstrap = vec![broker.address("plain").unwrap().to_string()];
@@ -198,18 +215,7 @@ async fn a_change_needs_alter_on_the_cluster_and_a_description_either_kind_of_de
     };
     mirror::create(&mut root, "old", &spec, &SourceCredentials::default()).await.unwrap();
     for (user, operation, may_describe, may_change) in users {
-        // Allows the operation on the resource with the type Cluster and this literal name.
-        let acl = AclCreation {
-            resource_type: 4,
-            resource_name: "kafka-cluster".into(),
-            resource_pattern_type: 3,
-            principal: format!("User:{user}").into(),
-            host: "*".into(),
-            operation,
-            permission_type: 3,
-        };
-        let created = root.call(|_| CreateAclsRequest { creations: vec![acl.clone()] }).await.unwrap();
-        assert_eq!(created.results[0].error_code, 0);
+        allow(&mut root, user, operation, CLUSTER).await;
         let mut client = connect(user).await;
         let expected = |is_allowed: bool| (!is_allowed).then_some(Some(ErrorCode::ClusterAuthorizationFailed));
         assert_eq!(mirror::list(&mut client).await.err().map(|error| error.code()), expected(may_describe), "{user}");
@@ -217,4 +223,42 @@ async fn a_change_needs_alter_on_the_cluster_and_a_description_either_kind_of_de
         assert_eq!(changed.err().map(|error| error.code()), expected(may_change), "{user}");
     }
     broker.kill().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_promotion_waits_while_the_source_may_hide_a_matching_group() {
+    let (all, describe) = (2, 8);
+    let (topics, prefixed_groups, billing) = ((2, "*", 3), (3, "shop.", 4), (3, GROUP, 3));
+    let (folder, settings) = (tempfile::tempdir().unwrap(), [AUTHORIZER, ("super.users", "User:ANONYMOUS")]);
+    let (mut source, (broker, address)) = tokio::join!(Source::start(&settings), start(folder.path()));
+    let mut site = Site::connect(address).await;
+    source.site.commit("orders", 1).await;
+    allow(&mut source.site.client, "mirror", all, topics).await;
+    allow(&mut source.site.client, "mirror", describe, prefixed_groups).await;
+    let mut spec = source.spec("sasl", SourceAuthentication::Plain);
+    mirror::create(&mut site.client, "old", &spec, &source.login(PASSWORD)).await.unwrap();
+    let reports =
+        |cause: &'static str| move |view: &MirrorView| view.problems.iter().any(|one| one.message.contains(cause));
+    site.until("old", reports("Describe on all groups that match *, or on the cluster")).await;
+
+    spec.groups.include = strings(&["shop.*", "excluded*"]);
+    spec.groups.exclude = strings(&["ex*"]);
+    mirror::update(&mut site.client, "old", &spec, None).await.unwrap();
+    source.site.commit_as("shop.audit", "orders", 1).await;
+    let view = site.until("old", |view| !view.groups.is_empty()).await;
+    assert!(view.is_caught_up(), "the account may describe all that these patterns match: {view:#?}");
+
+    spec.groups.include = strings(&[GROUP, "unused*"]);
+    mirror::update(&mut site.client, "old", &spec, None).await.unwrap();
+    mirror::promote(&mut site.client, "old", None, &[]).await.unwrap();
+    site.assert_promotion_waits("old", "orders", "Describe on the group billing, so no promotion can end").await;
+
+    // Now the list is complete, so only the groups that exist matter.
+    allow(&mut source.site.client, "mirror", describe, CLUSTER).await;
+    site.assert_promotion_waits("old", "orders", "Describe on the group billing, unless the mirror excludes it").await;
+    allow(&mut source.site.client, "mirror", describe, billing).await;
+    site.until("old", |view| view.topics[0].has_ended()).await;
+    assert_eq!(site.committed("orders").await, Some(1));
+    broker.kill().await;
+    source.broker.kill().await;
 }

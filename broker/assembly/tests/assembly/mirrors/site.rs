@@ -3,10 +3,12 @@
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 use std::net::SocketAddr;
+use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
 use bytes::Bytes;
 use odradek_admin::mirror::{self, MirrorView};
+use odradek_assembly::RunningBroker;
 use odradek_client::{Client, ClientConfig, Commit, Committer, NewTopic};
 use odradek_harness::{TIMEOUT, eventually_async};
 use odradek_model::{MirrorSource, MirrorSpec, NamePatterns, TopicName, TopicPartition};
@@ -15,13 +17,36 @@ use odradek_wire::client::Connection;
 use odradek_wire::messages::{FetchRequest, PartitionData, PartitionProduceResponse, ProduceRequest};
 use odradek_wire::{ErrorCode, requests};
 
-use crate::support::{BY_NAME, batch, connect, now_ms, produce_request};
+use crate::support::cluster::Cluster;
+use crate::support::{BY_NAME, batch, connect, now_ms, produce_request, start};
 
 /// The group that the tests' applications use.
 pub(super) const GROUP: &str = "billing";
 
 /// The offset and the value of a record.
 pub(super) type Record = (i64, String);
+
+/// A single broker, and a cluster of three.
+pub(super) struct Clusters {
+    broker: RunningBroker,
+    cluster: Cluster,
+    _folder: tempfile::TempDir,
+}
+
+impl Clusters {
+    /// Also returns a client of each, in that order.
+    pub(super) async fn start() -> (Self, Site, Site) {
+        let folder = tempfile::tempdir().unwrap();
+        let ((broker, address), cluster) = tokio::join!(start(folder.path()), Cluster::start());
+        let second = Site::connect(cluster.brokers[0].as_ref().unwrap().address("plain").unwrap()).await;
+        (Self { broker, cluster, _folder: folder }, Site::connect(address).await, second)
+    }
+
+    pub(super) async fn kill(mut self) {
+        self.cluster.kill_all().await;
+        self.broker.kill().await;
+    }
+}
 
 pub(super) struct Site {
     pub(super) address: SocketAddr,
@@ -174,8 +199,12 @@ impl Site {
     }
 
     pub(super) async fn commit(&mut self, topic: &str, offset: i64) {
+        self.commit_as(GROUP, topic, offset).await;
+    }
+
+    pub(super) async fn commit_as(&mut self, group: &str, topic: &str, offset: i64) {
         let offsets = BTreeMap::from([(TopicPartition { topic: name(topic), partition: 0 }, offset)]);
-        self.client.commit(GROUP, &Committer::NO_MEMBER, &Commit::of_offsets(&offsets)).await.unwrap();
+        self.client.commit(group, &Committer::NO_MEMBER, &Commit::of_offsets(&offsets)).await.unwrap();
     }
 
     /// Waits until [`GROUP`] has at least this offset in partition 0, and returns the offset.
@@ -200,6 +229,20 @@ impl Site {
     /// Waits until the mirror has caught up with this many topics.
     pub(super) async fn until_caught_up(&mut self, mirror: &str, topics: usize) -> MirrorView {
         self.until(mirror, |view| view.is_caught_up() && view.active_topics().count() == topics).await
+    }
+
+    /// Checks that a promotion does not end although the topic is complete, and that a problem of the mirror contains `cause`.
+    pub(super) async fn assert_promotion_waits(&mut self, mirror: &str, topic: &str, cause: &str) {
+        let is_waiting = |view: &MirrorView| {
+            let topic = view.topic(topic).unwrap();
+            assert!(!topic.has_ended(), "{view:#?}");
+            topic.waits_for.as_deref() == Some("the last copy of the groups")
+                && view.problems.iter().any(|problem| problem.message.contains(cause))
+        };
+        self.until(mirror, is_waiting).await;
+        // Two rounds of the groups fit into this time.
+        tokio::time::sleep(Duration::from_secs(4)).await;
+        self.until(mirror, is_waiting).await;
     }
 
     /// Promotes all topics, waits until they are writable, and returns the ends of their partitions.

@@ -11,9 +11,7 @@ use std::time::Duration;
 use odradek_admin::mirror::{self, SourceCredentials};
 use odradek_model::MirrorSpec;
 
-use super::site::{Record, Site, name, strings};
-use crate::support::cluster::Cluster;
-use crate::support::start;
+use super::site::{Clusters, Record, Site, name, strings};
 
 const CUSTOMERS: &str = "customers";
 const INVOICES: &str = "invoices";
@@ -127,10 +125,7 @@ async fn come_back(home: &mut Site, standby: &mut Site) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn two_clusters_fail_over_under_load_come_back_and_swap_again() {
-    let folder = tempfile::tempdir().unwrap();
-    let ((broker, address), mut cluster) = tokio::join!(start(folder.path()), Cluster::start());
-    let mut east = Site::connect(address).await;
-    let mut west = Site::connect(cluster.brokers[0].as_ref().unwrap().address("plain").unwrap()).await;
+    let (clusters, mut east, mut west) = Clusters::start().await;
     for topic in TOPICS {
         east.create_topic(topic).await;
     }
@@ -151,6 +146,5 @@ async fn two_clusters_fail_over_under_load_come_back_and_swap_again() {
     create_mirror(&mut west, "standby", &east, &TOPICS).await;
     Box::pin(fail_over_under_load(&mut east, &mut west, "second")).await;
     assert_eq!(topic_ids(&mut west).await, ids_before);
-    cluster.kill_all().await;
-    broker.kill().await;
+    clusters.kill().await;
 }
