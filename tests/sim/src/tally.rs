@@ -464,7 +464,7 @@ happenings! {
         /// The committed records of a replica were compared with the source's.
         CopyChecked,
         SyncPointChecked,
-        /// The application's results were looked for after a change of its copied offsets.
+        /// After a change of the copied offsets, a partition had to have the application's results.
         CopiedOffsetChecked,
         /// A topic has ended its first copy.
         TopicCaughtUp,
@@ -472,8 +472,6 @@ happenings! {
         TopicFailedOver,
         /// A local producer's record was acknowledged in a topic that a mirror had taken.
         WrittenAfterMirror,
-        /// A partition had only one history of the source at the end of the run.
-        SingleHistoryCopied,
         LogStartFollowed,
         SourceLeaderMoved,
         SourceOutage,
@@ -481,7 +479,8 @@ happenings! {
         SourcePartitionAdded,
         /// The source's cleaner has removed a whole batch of records.
         SourceBatchRemoved,
-        SourceOffsetUnstable,
+        /// A response of the source had a batch that was committed after its high watermark was noted.
+        BatchAboveHighWatermark,
     }
     /// Required only in long runs of those histories.
     MIRROR_RARE {
@@ -499,18 +498,26 @@ happenings! {
         RestoredTopicContinued,
         SourceConnectionLost,
         SourceMarkerRemoved,
+        /// The last copy of a promotion has met an offset in an open transaction.
+        SourceOffsetUnstable,
         SourceElectedUncleanly,
         SourceReportedDivergence,
         SourceRestored,
         SourceTopicRecreated,
         SourcePermissionLost,
         SourceResponseHostile,
+        SourceLoginRejected,
+        SourcePolicyChanged,
+        /// A broker that was cut off from the source's other brokers has answered a request.
+        CutOffBrokerAsked,
+        /// A new leader of the source has responded with OFFSET_NOT_AVAILABLE, since its high watermark may be too low.
+        SourceEndNotAvailable,
+        /// The start offsets of the share group have changed here.
+        ShareGroupCopied,
     }
     /// The checks that were left out in those histories.
     MIRROR_EXEMPTIONS {
-        /// The source had deleted or compacted the batch at which two of its histories meet here.
-        MixedHistoriesExcused,
-        /// The application's output was not certainly part of the sync point, or the source had lost records.
+        /// A partition lacked results of the application, but the sync point may have left it out.
         CopiedOffsetExcused,
         /// A partition stayed without a leader, after faults beyond the budget.
         CatchingUpExcused,

@@ -6,7 +6,9 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 
 use odradek_metadata::TopicImage;
-use odradek_model::{BrokerId, OFFSETS_TOPIC, Offset, Planted as Switch, TRANSACTIONS_TOPIC, TopicIdPartition, Voter};
+use odradek_model::{
+    BrokerId, OFFSETS_TOPIC, Offset, Planted as Switch, SHARE_STATE_TOPIC, TRANSACTIONS_TOPIC, TopicIdPartition, Voter,
+};
 use odradek_partition::Isolation;
 
 use super::folder::log_folder;
@@ -332,7 +334,8 @@ impl World {
             .iter()
             .flat_map(|mirror| mirror.existing_topics(profile.tiered.is_some_and(|tiered| tiered.starts_tiered)));
         let of_mirror = of_mirror.map(|topic| (topic.to_owned(), profile.replicas as i16, durability(true)));
-        let topics = topics.chain(sole).chain([journal(OFFSETS_TOPIC)]).chain(transactions);
+        let share_state = profile.mirror.filter(|mirror| mirror.has_share_group).map(|_| journal(SHARE_STATE_TOPIC));
+        let topics = topics.chain(sole).chain([journal(OFFSETS_TOPIC)]).chain(share_state).chain(transactions);
         Plan {
             topics: topics.chain(of_queue).chain(of_stream).chain(of_mirror).collect(),
             temporary_settings: Vec::new(),

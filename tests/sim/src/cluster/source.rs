@@ -8,38 +8,42 @@
 //! - `log` is one partition, with its leader epochs and its compaction.
 //! - `producers` writes the records and the transactions.
 //! - `faults` moves leaders, loses records and takes permissions away.
-//! - `network` carries the frames, and `requests` and `fetches` answer them.
+//! - `view` is what one broker knows, which is outdated if the broker is cut off from the others.
+//! - `network` carries the frames, and `requests`, `fetches` and `groups` answer them.
 
 mod faults;
 mod fetches;
+mod groups;
 mod history;
 mod log;
 mod network;
 mod producers;
 mod requests;
+mod view;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use odradek_model::{Offset, TopicId, TopicIdPartition};
 use uuid::Uuid;
 
 use self::fetches::Session;
-pub(super) use self::history::{BatchId, Content, History, WrittenBatch};
+pub(super) use self::history::{BatchId, Content, History, Outcomes, WrittenBatch};
 pub(super) use self::log::SourceLog;
 pub(super) use self::network::{SharedSource, address_of};
 use self::producers::Producers;
+pub(super) use self::producers::WRITER;
+use self::view::CutOffBroker;
 use super::profile::{MirrorProfile, Profile};
 use crate::{Happening, Random, Tally};
 
 pub(super) const STEP_MS: u64 = 50;
-pub(super) const BROKERS: usize = 2;
 
 #[derive(Clone, Debug)]
 pub(super) struct SourceTopic {
     pub(super) id: TopicId,
     pub(super) partitions: i32,
     /// The mirror's account has no permissions for the topic until this time.
-    hidden_until: u64,
+    pub(super) hidden_until: u64,
 }
 
 #[derive(Debug, Default)]
@@ -63,7 +67,6 @@ pub(super) struct Disturbances {
     pub(super) has_lost_records: bool,
     /// Whether a response had invalid records.
     pub(super) was_invalid: bool,
-    pub(super) was_hidden: bool,
 }
 
 impl Disturbances {
@@ -72,12 +75,12 @@ impl Disturbances {
     }
 }
 
-/// The result of the application's transaction, once its commit is decided.
+/// An offset of the application that has become visible at its coordinator.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Work {
-    /// The partition of the input, and the first offset that the transaction has processed.
-    pub(super) input: (i32, Offset),
-    pub(super) output: BatchId,
+struct Commit {
+    partition: i32,
+    offset: Offset,
+    at: u64,
 }
 
 #[derive(Debug)]
@@ -87,7 +90,7 @@ pub(super) struct Source {
     network_faults: (u64, u64),
     /// The most bytes of one partition in a response.
     response_bytes: usize,
-    /// `delete.retention.ms` of the compacted topic.
+    /// `delete.retention.ms` of the compacted topics.
     tombstone_retention_ms: u64,
     random: Random,
     /// The time of the last step or request.
@@ -97,19 +100,24 @@ pub(super) struct Source {
     pub(super) accepts_writes: bool,
     /// When a last producer still writes to each partition. Its pauses are shorter than the quiet time of a promotion.
     pub(super) last_writes: Vec<u64>,
-    brokers: [SourceBroker; BROKERS],
+    brokers: Vec<SourceBroker>,
+    cut_off: Option<CutOffBroker>,
+    /// All brokers reject the mirror's login until this time.
+    rejects_logins_until: u64,
     pub(super) topics: BTreeMap<&'static str, SourceTopic>,
     /// The partitions, including those of deleted topics.
     pub(super) logs: BTreeMap<TopicIdPartition, SourceLog>,
+    /// The topics whose cleanup policy is `compact`. No topic leaves this set.
+    compacted: BTreeSet<TopicId>,
     producers: Producers,
-    /// The broker that coordinates the application's group, and until when it is loading the group.
+    /// The broker that coordinates the groups, and until when it is loading them.
     coordinator: (usize, u64),
-    /// The group's committed offset for each partition of the input.
+    /// The application's committed offset for each partition of the input. A share group has the same start offsets.
     pub(super) offsets: BTreeMap<i32, Offset>,
     /// A copy of the logs and the offsets, for a restore.
     volumes: Option<(BTreeMap<TopicIdPartition, SourceLog>, BTreeMap<i32, Offset>)>,
     pub(super) history: History,
-    pub(super) works: Vec<Work>,
+    commits: Vec<Commit>,
     pub(super) disturbances: BTreeMap<TopicIdPartition, Disturbances>,
     pub(super) tally: Tally,
     /// Lines for the trace, if the run keeps one.
@@ -128,15 +136,18 @@ impl Source {
             faults_end: 0,
             accepts_writes: true,
             last_writes: Vec::new(),
-            brokers: Default::default(),
+            brokers: (0..mirror.brokers).map(|_| SourceBroker::default()).collect(),
+            cut_off: None,
+            rejects_logins_until: 0,
             topics: BTreeMap::new(),
             logs: BTreeMap::new(),
+            compacted: BTreeSet::new(),
             producers: Producers::default(),
             coordinator: (0, 0),
             offsets: BTreeMap::new(),
             volumes: None,
             history: History::default(),
-            works: Vec::new(),
+            commits: Vec::new(),
             disturbances: BTreeMap::new(),
             tally: Tally::default(),
             lines: has_trace.then(Vec::new),
@@ -144,12 +155,14 @@ impl Source {
         for (name, partitions) in [(MirrorProfile::INPUT, 2), (MirrorProfile::OUTPUT, 2), (MirrorProfile::TABLE, 1)] {
             source.create_topic(name, partitions);
         }
+        source.compacted.insert(source.topics[MirrorProfile::TABLE].id);
         source
     }
 
     /// Lets the replicas, the producers, the cleaner and the faults act once.
     pub(super) fn step(&mut self, now: u64) {
         self.now = now;
+        self.cut_off.take_if(|cut_off| cut_off.until <= now);
         for log in self.logs.values_mut() {
             // No follower is so slow that a promotion's quiet time could pass.
             if self.random.per_mille(700) || now % 400 < STEP_MS {
@@ -178,12 +191,19 @@ impl Source {
         !self.accepts_writes
             && self.last_writes.is_empty()
             && self.producers.is_idle()
-            && self.logs.values().all(|log| log.high_watermark == log.end)
+            && self.logs.values().all(|log| log.visible_end(self.now) == log.end)
     }
 
-    /// Whether compaction may remove tombstones and markers within a run.
-    pub(super) fn removes_markers(&self) -> bool {
-        self.tombstone_retention_ms < 60_000
+    pub(super) fn is_compacted(&self, key: TopicIdPartition) -> bool {
+        self.compacted.contains(&key.topic)
+    }
+
+    /// When the application's offset for a partition of the input has first been at least this high.
+    pub(super) fn first_committed_at(&self, partition: i32, offset: Offset) -> Option<u64> {
+        self.commits
+            .iter()
+            .find(|commit| commit.partition == partition && commit.offset >= offset)
+            .map(|commit| commit.at)
     }
 
     pub(super) fn keys_of(&self, name: &str) -> Vec<TopicIdPartition> {
@@ -203,18 +223,17 @@ impl Source {
     }
 
     fn add_partition(&mut self, name: &'static str) {
+        let leader = self.pick_active_broker();
         let topic = self.topics.get_mut(name).expect("the topic exists");
         let key = TopicIdPartition { topic: topic.id, partition: topic.partitions };
         topic.partitions += 1;
-        let leader = self.random.between(0, BROKERS as u64 - 1) as usize;
         // These epochs lie both below and above those of the mirroring cluster.
         self.logs.insert(key, SourceLog::new(name, key, leader, self.random.pick(&[0, 40])));
         self.disturbances.insert(key, Disturbances::default());
     }
 
     fn compact(&mut self) {
-        for key in self.keys_of(MirrorProfile::TABLE) {
-            let log = self.logs.get_mut(&key).expect("each partition has a log");
+        for (&key, log) in self.logs.iter_mut().filter(|(key, _)| self.compacted.contains(&key.topic)) {
             let removed = log.compact(&self.history, self.now, self.tombstone_retention_ms);
             let disturbances = self.disturbances.entry(key).or_default();
             disturbances.cleaned_end = disturbances.cleaned_end.max(log.cleaned_end);

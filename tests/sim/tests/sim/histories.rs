@@ -183,12 +183,16 @@ pub(crate) fn find_planted_bugs_in<B: Copy + Debug + Sync, P>(
                     Some(Some(violation)) => {
                         let without =
                             catch_unwind(AssertUnwindSafe(|| run(seed, &profile_of(seed, bug, false), false)));
-                        if without.is_ok_and(|outcome| outcome.violation.is_none()) {
+                        let without =
+                            without.map_or(Some("a panic".to_owned()), |run| run.violation.as_ref().map(summary));
+                        if let Some(failure) = without {
+                            println!(
+                                "{bug:?}: seed {seed}, does not count: without the bug it fails too, by {failure}"
+                            );
+                            failing.push(format!("{bug:?}, seed {seed}"));
+                        } else {
                             println!("{bug:?}: seed {seed}, found by {}", summary(&violation));
                             is_found = true;
-                        } else {
-                            println!("{bug:?}: seed {seed}, does not count: the history fails without the bug too");
-                            failing.push(format!("{bug:?}, seed {seed}"));
                         }
                     }
                 }

@@ -7,9 +7,9 @@ use odradek_mirroring::PlantedBug as Mirror;
 use odradek_partition::PlantedBug as Partition;
 use odradek_sim::Happening;
 use odradek_sim::ViolationKind::{
-    CommittedRecordLost, CopiedIntoWritableTopic, CopyDeletedEarly, CopyHasGap, ForeignRecordCopied,
-    HangingTransaction, HistoriesMixed, MirrorStuck, MirrorWritable, PromotionLostOffsets, PromotionLostRecords,
-    SourceProducerKept, SyncPointTooLate, WorkSkipped, WrongOutcomeCopied, WrongTopicReused,
+    CommittedRecordLost, CopiedIntoWritableTopic, CopyDeletedEarly, CopyHasGap, FailureWithoutCause,
+    ForeignRecordCopied, HangingTransaction, HistoriesMixed, MirrorStuck, MirrorWritable, PromotionLostOffsets,
+    PromotionLostRecords, SourceProducerKept, SyncPointTooLate, WorkSkipped, WrongOutcomeCopied, WrongTopicReused,
 };
 use odradek_sim::cluster::{Emphasis, MirrorEnding, MirrorProfile, Planted, Profile, ReusedTopic, run};
 
@@ -19,9 +19,8 @@ use crate::histories::{Expected, check_all, check_long_run};
 const SEEDS: u64 = 14;
 
 /// Each exemption, the check that it replaces, and its highest share of both in per cent.
-const EXEMPTIONS: [(Happening, Happening, u64); 3] = [
-    (Happening::MixedHistoriesExcused, Happening::SingleHistoryCopied, 3),
-    (Happening::CopiedOffsetExcused, Happening::CopiedOffsetChecked, 60),
+const EXEMPTIONS: [(Happening, Happening, u64); 2] = [
+    (Happening::CopiedOffsetExcused, Happening::CopiedOffsetChecked, 20),
     (Happening::CatchingUpExcused, Happening::MirrorCaughtUp, 5),
 ];
 
@@ -59,13 +58,38 @@ fn every_planted_bug_about_a_changed_source_is_found() {
         &[HistoriesMixed],
     );
     find(|mirror| MirrorProfile { recreations: 40, ..mirror }, Mirror::TopicIdIgnored, &[ForeignRecordCopied]);
+    find(
+        |mirror| MirrorProfile { restores: 20, rising_starts: 200, ..mirror },
+        Mirror::UnprovenRecordsKept,
+        &[HistoriesMixed],
+    );
+    find(
+        |mirror| MirrorProfile { restores: 20, ..mirror },
+        Mirror::CompactedHistoryBelieved,
+        &[HistoriesMixed, HangingTransaction, WrongOutcomeCopied],
+    );
+}
+
+#[test]
+#[ignore = "minutes: make sim-mistakes"]
+fn every_planted_bug_about_outdated_responses_of_the_source_is_found() {
+    let find = |adjust, bug| find_planted_bugs(adjust, &[(Planted::Mirror(bug), &[SyncPointTooLate, WorkSkipped])]);
+    find(
+        |mirror| MirrorProfile { has_lagging_leaders: true, hides_leader_epochs: false, pauses: 8, ..mirror },
+        Mirror::LowHighWatermarkBelieved,
+    );
+    find(
+        |mirror| MirrorProfile { brokers: 3, cut_offs: 20, slow_lookups: 200, hides_leader_epochs: false, ..mirror },
+        Mirror::CutOffLeaderBelieved,
+    );
+    find(|mirror| MirrorProfile { slow_listings: 400, ..mirror }, Mirror::SyncPointAheadOfListing);
 }
 
 #[test]
 #[ignore = "minutes: make sim-mistakes"]
 fn every_planted_bug_about_deleted_records_is_found() {
     let bugs: &[(Planted, Expected)] = &[
-        (Planted::Mirror(Mirror::GapWithoutDeletion), &[CopyHasGap]),
+        (Planted::Mirror(Mirror::GapWithoutDeletion), &[CopyHasGap, WrongOutcomeCopied]),
         (Planted::Mirror(Mirror::GapWithoutClearing), &[HangingTransaction]),
         (Planted::Mirror(Mirror::DeletionNotDelayed), &[CopyDeletedEarly]),
     ];
@@ -80,7 +104,7 @@ fn every_planted_bug_about_the_sync_point_and_promotions_is_found() {
     let bugs: &[(Planted, Expected)] = &[
         (Planted::Mirror(Mirror::SyncPointIgnoresTransactions), &[SyncPointTooLate, WorkSkipped]),
         (Planted::Mirror(Mirror::GroupsAheadOfSyncPoint), &[WorkSkipped]),
-        (Planted::Mirror(Mirror::UnstableOffsetsCopied), &[PromotionLostOffsets]),
+        (Planted::Mirror(Mirror::PromotionWithoutGroups), &[PromotionLostOffsets]),
         (Planted::Mirror(Mirror::PromotionWithoutWaiting), &[PromotionLostRecords]),
     ];
     let with_late_markers = |mirror| MirrorProfile {
@@ -90,6 +114,16 @@ fn every_planted_bug_about_the_sync_point_and_promotions_is_found() {
         ..mirror
     };
     find_planted_bugs(with_late_markers, bugs);
+    let bug = (Planted::Mirror(Mirror::UnstableOffsetsCopied), &[PromotionLostOffsets] as Expected);
+    find_planted_bugs(
+        |mirror| MirrorProfile {
+            ending: MirrorEnding::Promotion,
+            ends_after_ms: Some(4_000),
+            marker_delay_ms: 100,
+            ..mirror
+        },
+        &[bug],
+    );
 }
 
 #[test]
@@ -114,10 +148,14 @@ fn every_planted_bug_about_the_beginning_and_the_end_is_found() {
 #[test]
 #[ignore = "minutes: make sim-mistakes"]
 fn every_planted_bug_about_restored_mirrors_is_found() {
-    let bug = (Planted::Controller(Controller::RestoredMirrorUnchecked), &[WrongTopicReused] as Expected);
-    let profile_of = |seed, bug, is_planted: bool| Profile {
-        planted: is_planted.then_some(bug),
-        ..Profile::with_restored_mirror(seed, Emphasis::Calm)
+    let bugs: [(Planted, Expected); _] = [
+        (Planted::Controller(Controller::RestoredMirrorUnchecked), &[WrongTopicReused]),
+        (Planted::Partition(Partition::MirrorDownloadWritesMarkers), &[WrongOutcomeCopied, FailureWithoutCause]),
+    ];
+    let profile_of = |seed, bug, is_planted: bool| {
+        let profile = Profile::with_restored_mirror(seed, Emphasis::Calm);
+        let mirror = profile.mirror.map(MirrorProfile::without_source_faults);
+        Profile { planted: is_planted.then_some(bug), mirror, ..profile }
     };
-    crate::histories::find_planted_bugs([bug], profile_of, run);
+    crate::histories::find_planted_bugs(bugs, profile_of, run);
 }

@@ -7,8 +7,6 @@
 //! - Records are deleted only below a log start of the source, and only after the delay.
 //! - The leader epochs of a read-only topic contain only the source's records, and those of a writable one contain none.
 //! - No acknowledged record of a local producer is lost.
-//!
-//! Two histories may mix if the source has deleted or compacted the batch at which they meet. No mirror can notice that.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -17,7 +15,7 @@ use odradek_records::{Batches, ControlRecord};
 
 use crate::cluster::profile::MirrorProfile;
 use crate::cluster::record;
-use crate::cluster::source::{BatchId, Content, History, Source, WrittenBatch};
+use crate::cluster::source::{BatchId, Content, History, Outcomes, Source, WrittenBatch};
 use crate::{Violation, ViolationKind};
 
 /// What consumers can read from a replica.
@@ -87,8 +85,6 @@ pub(in crate::cluster) struct CopyChecker {
     copied: Vec<Offset>,
     highest_start: Offset,
     pub(in crate::cluster) acknowledged: BTreeMap<Offset, u64>,
-    /// Whether two histories have met where the mirror could not notice it.
-    pub(in crate::cluster) is_mixed: bool,
     /// A restore ends open transactions with markers of its own, after which nothing may be copied.
     is_restored: bool,
 }
@@ -107,7 +103,6 @@ impl CopyChecker {
             copied: Vec::new(),
             highest_start: 0,
             acknowledged: BTreeMap::new(),
-            is_mixed: false,
             is_restored: false,
         }
     }
@@ -118,7 +113,7 @@ impl CopyChecker {
 
     /// The log returns to an earlier state. If the backup lacks the partition, the mirror adds it again with the same leader epochs.
     pub(in crate::cluster) fn restore(&mut self) {
-        *self = Self { is_restored: true, is_mixed: self.is_mixed, ..Self::new(self.source_key) };
+        *self = Self { is_restored: true, ..Self::new(self.source_key) };
     }
 
     /// Checks the properties that hold at all times.
@@ -127,31 +122,37 @@ impl CopyChecker {
         self.check_origins(&items, &source.history)?;
         let copied: Vec<_> = items.iter().filter_map(|item| Some((item.offset, item.origin?))).collect();
         let path = source.history.path_to(copied.last().map(|(_, id)| *id));
-        if let Some((offset, id)) = copied.iter().rfind(|(_, id)| path.binary_search(id).is_err()) {
-            if !self.may_be_unnoticed(&source.history[*id], source) {
-                let reason = format!("the records after offset {offset} come from another history of the source");
-                return fail(ViolationKind::HistoriesMixed, reason);
-            }
-            self.is_mixed = true;
+        if let Some((offset, _)) = copied.iter().rfind(|(_, id)| path.binary_search(id).is_err()) {
+            let reason = format!("the records after offset {offset} come from another history of the source");
+            return fail(ViolationKind::HistoriesMixed, reason);
         }
-        if !self.is_mixed {
-            check_read_committed(log, &items, &source.history, &path)?;
+        let outcomes = source.history.outcomes(&path);
+        if !self.awaits_lost_marker(log, source) {
+            check_stable_offset(log, &source.history, &path, &outcomes)?;
         }
+        check_read_committed(log, &items, &source.history, &outcomes)?;
         self.check_deletions(log, source, now)?;
         self.copied = copied.iter().map(|(offset, _)| *offset).filter(|offset| *offset >= self.highest_start).collect();
         if log.may_have_lost {
             return Ok(());
         }
-        if source.logs[&self.source_key].topic != MirrorProfile::TABLE {
+        if !source.is_compacted(self.source_key) {
             self.check_gaps(log, &copied, source)?;
         }
         self.check_acknowledged(log, &items)
     }
 
-    /// Whether the source may have lacked this batch when the mirror wanted to compare it.
-    fn may_be_unnoticed(&self, compared: &WrittenBatch, source: &Source) -> bool {
-        let disturbances = &source.disturbances[&self.source_key];
-        disturbances.highest_start() >= compared.offsets.end || disturbances.cleaned_end > compared.offsets.start
+    /// Whether a transaction is open whose records the source has lost, and which the log has deleted since.
+    pub(in crate::cluster) fn awaits_lost_marker(&self, log: &LocalLog, source: &Source) -> bool {
+        let is_lost = |batch: &WrittenBatch| {
+            batch.was_lost
+                && batch.key == self.source_key
+                && batch.transaction_of.is_some()
+                && batch.offsets.start < log.start
+        };
+        log.last_stable_offset <= log.start
+            && log.last_stable_offset < log.high_watermark
+            && source.history.batches().iter().any(is_lost)
     }
 
     fn check_origins(&self, items: &[Item], history: &History) -> Result<(), Violation> {
@@ -255,11 +256,10 @@ impl CopyChecker {
             ));
         }
         if let Some(last) = last.filter(|last| path.binary_search(last).is_err()) {
-            let is_excused = self.may_be_unnoticed(&history[last], source);
-            return if is_excused { Ok(()) } else { Err(format!("the source has lost {:x?}", history[last])) };
+            return Err(format!("the source has lost {:x?}", history[last]));
         }
         let outcomes = history.outcomes(&path);
-        let is_compacted = original.topic == MirrorProfile::TABLE;
+        let is_compacted = source.is_compacted(self.source_key);
         let committed = original.records().filter(|(.., id)| outcomes.get(id).is_none_or(|(_, is_commit)| *is_commit));
         // In a compacted topic, only the newest record of each key counts.
         let needed: BTreeMap<_, _> = committed
@@ -269,16 +269,20 @@ impl CopyChecker {
             let may_be_removed = *offset < log.start || (is_compacted && record::is_tombstone(*number));
             !may_be_removed && !log.visible.contains(&(*offset, *number))
         };
-        match needed.into_values().find(is_missing).filter(|_| !self.is_mixed) {
+        match needed.into_values().find(is_missing) {
             Some((offset, number)) => Err(format!("it lacks {number:x} at offset {offset}")),
             None => Ok(()),
         }
     }
 }
 
-/// A transaction whose marker was not copied counts as aborted, since a failover aborts it.
-fn check_read_committed(log: &LocalLog, items: &[Item], history: &History, path: &[BatchId]) -> Result<(), Violation> {
-    let (outcomes, visible) = (history.outcomes(path), log.visible.iter().copied().collect::<BTreeSet<_>>());
+/// Checks that only an open transaction of the source holds back the last stable offset.
+fn check_stable_offset(
+    log: &LocalLog,
+    history: &History,
+    path: &[BatchId],
+    outcomes: &Outcomes,
+) -> Result<(), Violation> {
     let is_open = |id: &BatchId| {
         let batch = &history[*id];
         let is_data = batch.transaction_of.is_some() && matches!(batch.content, Content::Records(_));
@@ -292,6 +296,17 @@ fn check_read_committed(log: &LocalLog, items: &[Item], history: &History, path:
         );
         return fail(ViolationKind::HangingTransaction, reason);
     }
+    Ok(())
+}
+
+/// A transaction whose marker was not copied counts as aborted, since a failover aborts it.
+fn check_read_committed(
+    log: &LocalLog,
+    items: &[Item],
+    history: &History,
+    outcomes: &Outcomes,
+) -> Result<(), Violation> {
+    let visible: BTreeSet<_> = log.visible.iter().copied().collect();
     for item in items.iter().take_while(|item| item.offset < log.last_stable_offset) {
         let Some(number) = item.number else { continue };
         let transaction = item.origin.filter(|id| history[*id].transaction_of.is_some());
@@ -314,9 +329,7 @@ fn check_read_committed(log: &LocalLog, items: &[Item], history: &History, path:
     Ok(())
 }
 
-/// Whether a sync point after its acknowledgement promises this batch. It does not if the source has deleted or lost it, or if a
-/// new leader there has hidden it.
+/// Whether a sync point after its acknowledgement promises this batch. It does not if the source has deleted or lost it.
 pub(in crate::cluster) fn is_promised(batch: &WrittenBatch, source: &Source) -> bool {
-    let disturbances = &source.disturbances[&batch.key];
-    !batch.was_hidden && !disturbances.has_lost_records && batch.offsets.start >= disturbances.highest_start()
+    !batch.was_lost && batch.offsets.start >= source.disturbances[&batch.key].highest_start()
 }

@@ -39,17 +39,32 @@ pub struct MirrorProfile {
     pub pauses: u64,
     /// The administrator deletes the mirror, and later creates it again.
     pub deletions: u64,
+    /// The number of the source's brokers.
+    pub brokers: usize,
+    /// Whether the source has a share group, whose start offsets are the application's offsets.
+    pub has_share_group: bool,
     /// Whether the source has only the oldest versions of the requests that a mirror accepts.
     pub has_old_versions: bool,
     /// Whether the source grants fetch sessions.
     pub has_sessions: bool,
     /// Whether the source's Metadata responses lack the leader epochs. Only `diverging_epoch` then reveals that a broker has been elected
-    /// again with a shorter log.
+    /// again with a shorter log. Nothing would reveal a lagging leader or a broker that is cut off, so such a source has neither.
     pub hides_leader_epochs: bool,
     /// The longest time between the decision about a transaction and each of its markers.
     pub marker_delay_ms: u64,
-    /// Whether a new leader at the source reports an old high watermark for a moment.
+    /// Whether a new leader at the source reports an old high watermark for a while.
     pub has_lagging_leaders: bool,
+    /// The chance per mille that a partition commits its batches after a fetch has noted its high watermark.
+    pub commits_during_reads: u64,
+    /// The chances per mille that a Metadata response takes seconds: one for named topics, and one for all topics.
+    pub slow_lookups: u64,
+    pub slow_listings: u64,
+    /// One of three brokers loses its cluster for a while or for ever, and keeps answering with its old state.
+    pub cut_offs: u64,
+    /// The source rejects the mirror's login for a while.
+    pub rejected_logins: u64,
+    /// The cleanup policy of a topic becomes `compact`.
+    pub policy_changes: u64,
     /// One or all brokers of the source are unreachable for a while.
     pub outages: u64,
     /// The source deletes the beginning of a log.
@@ -74,11 +89,12 @@ impl MirrorProfile {
     pub(in crate::cluster) const OUTPUT: &str = "mirrored-output";
     /// The compacted topic.
     pub(in crate::cluster) const TABLE: &str = "mirrored-table";
-    /// The source creates this topic later, and may delete it and create it again.
+    /// The source creates this topic later, and may compact it, or delete it and create it again.
     pub(in crate::cluster) const EVENTS: &str = "mirrored-events";
     pub(in crate::cluster) const REUSED: &str = "mirrored-reused";
     /// The application's group.
     pub(in crate::cluster) const GROUP: &str = "application";
+    pub(in crate::cluster) const SHARE_GROUP: &str = "queue";
     pub(in crate::cluster) const DELETION_DELAY_MS: u64 = 1_500;
     /// A promotion relies on a source that commits its records, and shows them, within this time.
     pub(in crate::cluster) const QUIET_MS: u64 = 2_000;
@@ -88,7 +104,7 @@ impl MirrorProfile {
             discovery: Duration::from_millis(400),
             settings: Duration::from_secs(5),
             groups: Duration::from_millis(200),
-            share_groups: Duration::from_secs(5),
+            share_groups: Duration::from_secs(2),
             deletion_delay: Duration::from_millis(Self::DELETION_DELAY_MS),
             unlisted: Duration::from_secs(2),
             quiet: Duration::from_millis(Self::QUIET_MS),
@@ -107,6 +123,11 @@ impl MirrorProfile {
     pub fn without_source_faults(self) -> Self {
         Self {
             has_lagging_leaders: false,
+            slow_lookups: 0,
+            slow_listings: 0,
+            cut_offs: 0,
+            rejected_logins: 0,
+            policy_changes: 0,
             outages: 0,
             rising_starts: 0,
             unclean_elections: 0,
@@ -120,6 +141,7 @@ impl MirrorProfile {
 
     fn random(random: &mut Random, faults_ms: u64) -> Self {
         use MirrorEnding::{Failover, Promotion};
+        let (hides_leader_epochs, has_old_versions) = (random.per_mille(100), random.per_mille(300));
         Self {
             ending: random.pick(&[Promotion, Failover]),
             ends_after_ms: random.per_mille(600).then(|| random.between(faults_ms / 2, faults_ms)),
@@ -127,10 +149,16 @@ impl MirrorProfile {
             reused: random.pick(&[None, None, Some(ReusedTopic::Unchanged), Some(ReusedTopic::Written)]),
             pauses: random.pick(&[0, 0, 8]),
             deletions: random.pick(&[0, 0, 6]),
-            has_old_versions: random.per_mille(300),
+            brokers: random.pick(&[2, 3, 3, 3]),
+            has_share_group: !has_old_versions && random.per_mille(250),
+            has_old_versions,
             has_sessions: random.per_mille(700),
             marker_delay_ms: random.pick(&[100, 600, 2_500]),
-            has_lagging_leaders: random.per_mille(400),
+            has_lagging_leaders: !hides_leader_epochs && random.per_mille(400),
+            commits_during_reads: random.pick(&[0, 100, 400]),
+            cut_offs: if hides_leader_epochs { 0 } else { random.pick(&[0, 8]) },
+            rejected_logins: random.pick(&[0, 0, 0, 4]),
+            policy_changes: random.pick(&[0, 0, 15]),
             outages: random.pick(&[0, 5, 12]),
             rising_starts: random.pick(&[0, 20, 80]),
             unclean_elections: random.pick(&[0, 0, 0, 10]),
@@ -138,7 +166,9 @@ impl MirrorProfile {
             recreations: random.pick(&[0, 0, 8]),
             lost_permissions: random.pick(&[0, 0, 8]),
             hostile_responses: random.pick(&[0, 0, 10]),
-            hides_leader_epochs: random.per_mille(200),
+            hides_leader_epochs,
+            slow_lookups: random.pick(&[0, 0, 50]),
+            slow_listings: random.pick(&[0, 0, 100]),
         }
     }
 }
@@ -209,7 +239,12 @@ impl Profile {
         Self {
             tiered: usual.tiered.map(|tiered| TieredProfile { starts_tiered: false, ..tiered }),
             backup: backup.map(|backup| BackupProfile { loses_volume: false, ..backup }),
-            mirror: usual.mirror.map(|mirror| MirrorProfile { ends_after_ms: None, reused: None, ..mirror }),
+            mirror: usual.mirror.map(|mirror| MirrorProfile {
+                ends_after_ms: None,
+                reused: None,
+                has_share_group: false,
+                ..mirror
+            }),
             faults_ms: 8_000,
             ..usual
         }

@@ -3,12 +3,14 @@
 
 use odradek_model::TopicIdPartition;
 
-use super::{BROKERS, Source};
+use super::{BatchId, Source};
 use crate::Happening;
 use crate::cluster::profile::MirrorProfile;
 
 /// The shortest and the longest outage or loss of a permission. They reach beyond `delete.retention.ms` and the mirror's timings.
 const OUTAGE_MS: (u64, u64) = (100, 3_500);
+/// The shortest and the longest time for which a broker is cut off, unless it stays so.
+const CUT_OFF_MS: (u64, u64) = (500, 6_000);
 const MAX_PARTITIONS: i32 = 3;
 
 type Fault = fn(&mut Source);
@@ -20,11 +22,17 @@ impl Source {
             self.move_leader();
         }
         if self.random.per_mille(5) {
-            self.coordinator = (self.pick_broker(), self.now + self.random.between(0, 500));
+            self.coordinator = (self.pick_active_broker(), self.now + self.random.between(0, 500));
         }
         if self.random.per_mille(profile.outages) {
             let (first, is_total) = (self.pick_broker(), self.random.per_mille(500));
-            self.interrupt(if is_total { 0..BROKERS } else { first..first + 1 }, OUTAGE_MS);
+            self.interrupt(if is_total { 0..profile.brokers } else { first..first + 1 }, OUTAGE_MS);
+        }
+        if self.random.per_mille(profile.cut_offs) {
+            self.cut_off_broker();
+        }
+        if self.random.per_mille(profile.rejected_logins) {
+            self.reject_logins();
         }
         // A promotion cannot fence the source, so its administrator has to leave the topics alone from then on.
         if !self.accepts_writes {
@@ -38,6 +46,7 @@ impl Source {
             (if profile.restores > 0 { 25 } else { 0 }, Self::copy_volumes),
             (profile.recreations, Self::recreate_topic),
             (profile.lost_permissions, Self::hide_topic),
+            (profile.policy_changes, Self::begin_compaction),
         ];
         for (chance, fault) in faults {
             if self.random.per_mille(chance) {
@@ -48,7 +57,7 @@ impl Source {
 
     /// The source never responds again.
     pub(in crate::cluster) fn lose(&mut self) {
-        self.interrupt(0..BROKERS, OUTAGE_MS);
+        self.interrupt(0..self.brokers.len(), OUTAGE_MS);
         for broker in &mut self.brokers {
             broker.down_until = u64::MAX;
         }
@@ -56,7 +65,13 @@ impl Source {
     }
 
     fn pick_broker(&mut self) -> usize {
-        self.random.between(0, BROKERS as u64 - 1) as usize
+        self.random.between(0, self.brokers.len() as u64 - 1) as usize
+    }
+
+    /// A broker that the controller may give a role.
+    pub(super) fn pick_active_broker(&mut self) -> usize {
+        let active: Vec<_> = (0..self.brokers.len()).filter(|broker| !self.is_cut_off(*broker)).collect();
+        self.random.pick(&active)
     }
 
     fn pick_topic(&mut self) -> &'static str {
@@ -79,12 +94,47 @@ impl Source {
         }
     }
 
+    /// The other brokers take over at once. They need a majority for that.
+    fn cut_off_broker(&mut self) {
+        if self.cut_off.is_some() || self.brokers.len() < 3 {
+            return;
+        }
+        let (broker, duration_ms) = (self.pick_broker(), self.random.between(CUT_OFF_MS.0, CUT_OFF_MS.1));
+        let until = self.random.pick(&[self.now + duration_ms, self.now + duration_ms, u64::MAX]);
+        self.trace(|| format!("{broker} is cut off until {until}"));
+        self.freeze(broker, until);
+        let led: Vec<_> = self.logs.iter().filter(|(_, log)| log.leader == broker).map(|(key, _)| *key).collect();
+        for key in led {
+            self.elect(key);
+        }
+        if self.coordinator.0 == broker {
+            self.coordinator = (self.pick_active_broker(), self.now + self.random.between(0, 500));
+        }
+    }
+
+    /// The open connections end too, as they do when their logins expire.
+    fn reject_logins(&mut self) {
+        let until = self.now + self.random.between(OUTAGE_MS.0, OUTAGE_MS.1);
+        self.trace(|| format!("rejects logins until {until}"));
+        self.rejects_logins_until = until;
+        for broker in &mut self.brokers {
+            broker.generation += 1;
+        }
+    }
+
     fn move_leader(&mut self) {
-        let (Some(key), leader) = (self.pick_any_partition(), self.pick_broker()) else { return };
+        if let Some(key) = self.pick_any_partition() {
+            self.elect(key);
+        }
+    }
+
+    fn elect(&mut self, key: TopicIdPartition) {
+        let leader = self.pick_active_broker();
         let log = self.logs.get_mut(&key).expect("each partition has a log");
         log.elect(leader);
         if self.profile.has_lagging_leaders {
-            log.lag_until(&mut self.history, self.now, self.now + self.random.between(50, 400));
+            let longest_ms = self.random.pick(&[400, 400, OUTAGE_MS.1]);
+            log.lag_until(self.now, self.random.pick(&[100, 300]), self.now + self.random.between(50, longest_ms));
         }
         let (topic, epoch) = (log.topic, log.leader_epoch());
         self.trace(|| format!("{leader} leads {topic}-{} in epoch {epoch}", key.partition));
@@ -118,9 +168,9 @@ impl Source {
 
     /// The new leader soon has as many records as the old one, so that offsets alone do not show the loss.
     fn elect_uncleanly(&mut self) {
-        let (Some(key), leader) = (self.pick_any_partition(), self.pick_broker()) else { return };
+        let (Some(key), leader) = (self.pick_any_partition(), self.pick_active_broker()) else { return };
         let log = self.logs.get_mut(&key).expect("each partition has a log");
-        let count = self.random.between(1, 4);
+        let (count, old) = (self.random.between(1, 4), log.last);
         if !log.truncate(&self.history, count as usize) {
             return;
         }
@@ -128,11 +178,16 @@ impl Source {
         let (topic, end) = (log.topic, log.end);
         self.trace(|| format!("{leader} leads {topic}-{}, and truncates it to {end}", key.partition));
         self.tally.note(Happening::SourceElectedUncleanly);
-        self.disturbances.entry(key).or_default().has_lost_records = true;
+        self.note_loss(key, old, self.logs[&key].last);
         self.abort_all_transactions();
         for _ in 0..self.random.pick(&[0, count + 1]) {
             self.write_plain_batch(key);
         }
+    }
+
+    /// Notes that a partition's last batch was `old`, and is `new` now.
+    fn note_loss(&mut self, key: TopicIdPartition, old: Option<BatchId>, new: Option<BatchId>) {
+        self.disturbances.entry(key).or_default().has_lost_records |= self.history.note_loss(old, new);
     }
 
     fn copy_volumes(&mut self) {
@@ -146,18 +201,20 @@ impl Source {
         let Some((logs, offsets)) = self.volumes.take() else { return };
         self.trace(|| "is restored from a copy of its volumes".to_owned());
         self.tally.note(Happening::SourceRestored);
-        for key in logs.keys() {
-            self.disturbances.entry(*key).or_default().has_lost_records = true;
+        for (key, log) in &logs {
+            self.note_loss(*key, self.logs[key].last, log.last);
         }
+        self.cut_off = None;
         self.logs.extend(logs);
         self.offsets = offsets;
         self.abort_all_transactions();
-        self.interrupt(0..BROKERS, (1_000, OUTAGE_MS.1));
+        self.interrupt(0..self.brokers.len(), (1_000, OUTAGE_MS.1));
     }
 
     fn recreate_topic(&mut self) {
         let keys = self.keys_of(MirrorProfile::EVENTS);
         for key in &keys {
+            self.note_loss(*key, self.logs[key].last, None);
             self.disturbances.entry(*key).or_default().has_lost_records = true;
         }
         self.tally.add(Happening::SourceTopicRecreated, (!keys.is_empty()).into());
@@ -167,11 +224,16 @@ impl Source {
     fn hide_topic(&mut self) {
         let (name, until) = (self.pick_topic(), self.now + self.random.between(OUTAGE_MS.0, OUTAGE_MS.1));
         let Some(topic) = self.topics.get_mut(name) else { return };
-        topic.hidden_until = until;
+        topic.hidden_until = topic.hidden_until.max(until);
         self.trace(|| format!("hides {name} until {until}"));
         self.tally.note(Happening::SourcePermissionLost);
-        for key in self.keys_of(name) {
-            self.disturbances.entry(key).or_default().was_hidden = true;
+    }
+
+    /// The mirror learns of the new policy only when it reads the settings again, while the cleaner begins at once.
+    fn begin_compaction(&mut self) {
+        if self.topics.get(MirrorProfile::EVENTS).is_some_and(|topic| self.compacted.insert(topic.id)) {
+            self.trace(|| format!("compacts {} from now on", MirrorProfile::EVENTS));
+            self.tally.note(Happening::SourcePolicyChanged);
         }
     }
 }

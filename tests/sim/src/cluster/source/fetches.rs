@@ -75,7 +75,8 @@ impl Source {
 
     pub(super) fn continue_fetch(&mut self, mut fetch: Box<WaitingFetch>) -> Reply {
         let partitions = fetch.session.partitions.iter();
-        let results: Vec<_> = partitions.map(|(key, (request, _))| self.read(fetch.broker, *key, request)).collect();
+        let results: Vec<_> =
+            partitions.map(|(key, (request, _))| self.read_during_commit(fetch.broker, *key, request)).collect();
         if self.now < fetch.deadline && !results.iter().any(has_news) {
             return Reply::Waiting(fetch);
         }
@@ -88,7 +89,7 @@ impl Source {
             if record_bytes(&data) >= HEADER_BYTES && self.is_hostile() {
                 self.falsify(*key, &mut data);
             }
-            self.trace_response(*key, request, &data);
+            self.trace_response(fetch.broker, *key, request, &data);
             responses.push(FetchableTopicResponse { topic_id: key.topic.0, partitions: vec![data], topic: "".into() });
         }
         let WaitingFetch { header, broker, session_id, session, .. } = *fetch;
@@ -99,6 +100,19 @@ impl Source {
         encode(&header, &FetchResponse { throttle_time_ms, session_id, responses, ..FetchResponse::default() })
     }
 
+    /// Kafka notes its high watermark before it reads. If the followers fetch in between, the response has batches above that value.
+    fn read_during_commit(&mut self, broker: usize, key: TopicIdPartition, request: &FetchPartition) -> PartitionData {
+        let noted = self.read(broker, key, request);
+        if noted.error_code != 0 || self.is_cut_off(broker) || !self.random.per_mille(self.profile.commits_during_reads)
+        {
+            return noted;
+        }
+        self.logs.get_mut(&key).expect("it was just read").commit(&mut self.history, self.now);
+        let later = self.read(broker, key, request);
+        self.tally.add(Happening::BatchAboveHighWatermark, (record_bytes(&later) > record_bytes(&noted)).into());
+        PartitionData { records: later.records, ..noted }
+    }
+
     /// An error comes without the high watermark and the log start.
     fn read(&self, broker: usize, key: TopicIdPartition, request: &FetchPartition) -> PartitionData {
         let empty = PartitionData {
@@ -107,7 +121,8 @@ impl Source {
             records: Some(Bytes::new().into()),
             ..PartitionData::default()
         };
-        let log = match self.find_log(broker, key, request.current_leader_epoch) {
+        let view = self.view(broker);
+        let log = match view.find_log(key, request.current_leader_epoch) {
             Ok(log) => log,
             Err(error) => return PartitionData { error_code: error.code(), ..empty },
         };
@@ -137,20 +152,19 @@ impl Source {
     fn falsify(&mut self, key: TopicIdPartition, data: &mut PartitionData) {
         let mut bytes = data.records.take().and_then(Records::into_bytes).unwrap_or_default().to_vec();
         let header = BatchHeader::parse(&bytes).expect("a valid batch");
-        match self.random.between(0, 4) {
+        match self.random.between(0, 3) {
             0 => bytes[header.size_bytes() - 1] ^= 1,
             // The format of Kafka 0.10.
             1 => bytes[16] = 1,
             2 => bytes[..8].copy_from_slice(&(header.base_offset + (1 << 50)).to_be_bytes()),
-            3 => bytes[8..12].copy_from_slice(&(-1_i32).to_be_bytes()),
-            _ => data.high_watermark = header.last_offset(),
+            _ => bytes[8..12].copy_from_slice(&(-1_i32).to_be_bytes()),
         }
         data.records = Some(Bytes::from(bytes).into());
         self.trace(|| "falsifies the next response".to_owned());
         self.disturbances.entry(key).or_default().was_invalid = true;
     }
 
-    fn trace_response(&mut self, key: TopicIdPartition, request: &FetchPartition, data: &PartitionData) {
+    fn trace_response(&mut self, broker: usize, key: TopicIdPartition, request: &FetchPartition, data: &PartitionData) {
         self.tally.add(Happening::SourceReportedDivergence, (data.diverging_epoch.epoch >= 0).into());
         let topic = self.logs.get(&key).map_or("", |log| log.topic);
         self.trace(|| {
@@ -158,7 +172,7 @@ impl Source {
             let ends = (data.log_start_offset, data.high_watermark);
             let (error, bytes, diverging) = (data.error_code, record_bytes(data), data.diverging_epoch.end_offset);
             let outcome = format!("error {error}, {bytes} bytes, ends {ends:?}, diverging at {diverging}");
-            format!("fetch of {topic}-{} from {offset} after epoch {epoch}: {outcome}", key.partition)
+            format!("fetch of {topic}-{} at {broker} from {offset} after epoch {epoch}: {outcome}", key.partition)
         });
     }
 }

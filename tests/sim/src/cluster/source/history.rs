@@ -10,6 +10,9 @@ use odradek_model::{Offset, ProducerId, TopicIdPartition};
 /// The position of a batch in the [`History`]. A marker stores it as its coordinator epoch.
 pub(in crate::cluster) type BatchId = usize;
 
+/// For each batch of a transaction, the marker that ends it, and whether that commits.
+pub(in crate::cluster) type Outcomes = BTreeMap<BatchId, (BatchId, bool)>;
+
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(in crate::cluster) enum Content {
     /// The number of the record at each offset.
@@ -31,8 +34,8 @@ pub(in crate::cluster) struct WrittenBatch {
     pub(in crate::cluster) acknowledged_at: Option<u64>,
     /// A copy has to reach this offset, or a failover would lose the records. For a transaction, that includes the marker.
     pub(in crate::cluster) needed_end: Offset,
-    /// Whether a new leader has reported a high watermark below the batch after its commit.
-    pub(in crate::cluster) was_hidden: bool,
+    /// Whether the source has lost the batch, or the marker of its transaction.
+    pub(in crate::cluster) was_lost: bool,
     /// Whether the source has copied the batch from the mirroring cluster.
     pub(in crate::cluster) is_from_cluster: bool,
 }
@@ -73,8 +76,20 @@ impl History {
         path
     }
 
-    /// The marker that ends the transaction of each batch on a path, and whether it commits. Open transactions are left out.
-    pub(in crate::cluster) fn outcomes(&self, path: &[BatchId]) -> BTreeMap<BatchId, (BatchId, bool)> {
+    /// Notes that a partition has left the history that ends with `old` for the one that ends with `new`. Returns whether that has
+    /// lost a batch.
+    pub(super) fn note_loss(&mut self, old: Option<BatchId>, new: Option<BatchId>) -> bool {
+        let (old, kept) = (self.path_to(old), self.path_to(new));
+        let Some(first_lost) = old.iter().find(|id| kept.binary_search(id).is_err()) else { return false };
+        let end = self[*first_lost].offsets.start;
+        for id in old {
+            self[id].was_lost |= self[id].needed_end > end;
+        }
+        true
+    }
+
+    /// The outcomes of the batches on a path. Open transactions are left out.
+    pub(in crate::cluster) fn outcomes(&self, path: &[BatchId]) -> Outcomes {
         let (mut markers, mut outcomes) = (BTreeMap::new(), BTreeMap::new());
         for &id in path.iter().rev() {
             match (&self[id].content, self[id].transaction_of) {

@@ -82,6 +82,10 @@ impl SourceLog {
         self.epochs.last().expect("there is always an epoch").0
     }
 
+    pub(super) fn first_epoch(&self) -> LeaderEpoch {
+        self.epochs[0].0
+    }
+
     // === writing ===
 
     /// Appends a batch. The options name its producer, if it has one.
@@ -156,7 +160,7 @@ impl SourceLog {
             transaction_of: header.is_transactional().then_some(producer),
             acknowledged_at: None,
             needed_end: if header.is_transactional() { Offset::MAX } else { self.end },
-            was_hidden: false,
+            was_lost: false,
             is_from_cluster: false,
         });
         self.last = Some(id);
@@ -164,8 +168,11 @@ impl SourceLog {
         id
     }
 
-    /// The followers have copied the whole log.
+    /// The followers have copied the whole log, unless the leader is still waiting for their first fetches.
     pub(super) fn commit(&mut self, history: &mut History, now: u64) {
+        if self.lag.is_some_and(|(_, until)| now < until) {
+            return;
+        }
         let uncommitted = self.batches.iter().rev().take_while(|batch| batch.header.base_offset >= self.high_watermark);
         for batch in uncommitted.filter(|batch| !batch.header.is_transactional()) {
             history[batch.id].acknowledged_at = Some(now);
@@ -181,19 +188,22 @@ impl SourceLog {
     // === faults ===
 
     pub(super) fn elect(&mut self, leader: usize) {
-        self.leader = leader;
+        (self.leader, self.lag) = (leader, None);
         self.epochs.push((self.leader_epoch() + 1, self.end));
     }
 
-    /// Lets the new leader report, until that time, the high watermark from before the last 300 ms.
-    pub(super) fn lag_until(&mut self, history: &mut History, now: u64, until: u64) {
+    /// Lets the new leader report, until that time, the high watermark from before the last `lag_ms`.
+    pub(super) fn lag_until(&mut self, now: u64, lag_ms: i64, until: u64) {
         let is_recent = |batch: &&StoredBatch| {
-            batch.header.max_timestamp + 300 > WALL_MS + now as i64 && batch.header.base_offset >= self.start
+            batch.header.max_timestamp + lag_ms > WALL_MS + now as i64 && batch.header.base_offset >= self.start
         };
-        for batch in self.batches.iter().rev().take_while(is_recent) {
-            history[batch.id].was_hidden = true;
-            self.lag = Some((batch.header.base_offset.min(self.high_watermark), until));
-        }
+        let oldest = self.batches.iter().rev().take_while(is_recent).last();
+        self.lag = oldest.map(|batch| (batch.header.base_offset.min(self.high_watermark), until));
+    }
+
+    /// Lets the present lag last for ever, since no follower fetches any more.
+    pub(super) fn keep_lag(&mut self, now: u64) {
+        self.lag = Some((self.visible_end(now), u64::MAX));
     }
 
     /// Loses up to `count` batches at the end, but none that the cleaner or a deletion has touched. Returns whether it has lost any.
@@ -269,6 +279,12 @@ impl SourceLog {
     /// The high watermark that the leader reports.
     pub(super) fn visible_end(&self, now: u64) -> Offset {
         self.lag.filter(|(_, until)| now < *until).map_or(self.high_watermark, |(offset, _)| offset)
+    }
+
+    /// The high watermark, once it has reached the beginning of the leader's epoch. It may be too low before that (KIP-207).
+    pub(super) fn latest_offset(&self, now: u64) -> Option<Offset> {
+        Some(self.visible_end(now))
+            .filter(|end| self.epochs.last().is_some_and(|(_, first_offset)| end >= first_offset))
     }
 
     pub(super) fn last_stable_offset(&self, now: u64) -> Offset {

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use odradek_mirroring_tasks::{MirrorOptions, PortFuture, SourceConnection, SourceError, SourceNetwork};
+use odradek_mirroring_tasks::{Admission, MirrorOptions, PortFuture, SourceConnection, SourceError, SourceNetwork};
 use odradek_model::MirrorSource;
 use odradek_security::source_credentials::{CredentialKey, SourceCredentials};
 use odradek_wire::ApiKey;
@@ -15,7 +15,7 @@ use tokio::time::{Instant, sleep};
 
 use super::fetches::Reply;
 use super::requests::{PORT, host_of};
-use super::{BROKERS, STEP_MS, Source};
+use super::{STEP_MS, Source};
 use crate::Happening;
 use crate::cluster::profile::MirrorProfile;
 
@@ -65,6 +65,14 @@ impl SharedSource {
 }
 
 impl Source {
+    fn log_in(&mut self) -> Result<(), SourceError> {
+        if self.now >= self.rejects_logins_until {
+            return Ok(());
+        }
+        self.tally.note(Happening::SourceLoginRejected);
+        Err(SourceError::Authentication("the password is wrong".to_owned()))
+    }
+
     /// The time of a message, and whether it is lost.
     fn transit_ms(&mut self) -> (u64, bool) {
         let (loss, delay) = if self.now < self.faults_end { self.network_faults } else { (0, 0) };
@@ -83,8 +91,10 @@ impl SourceNetwork for SharedSource {
         _credentials: &'a SourceCredentials,
     ) -> PortFuture<'a, Result<Box<dyn SourceConnection>, SourceError>> {
         Box::pin(async move {
-            let broker = (0..BROKERS).find(|broker| address_of(*broker) == address).expect("an address of the source");
+            let brokers = self.lock().brokers.len();
+            let broker = (0..brokers).find(|broker| address_of(*broker) == address).expect("an address of the source");
             let generation = self.transit(broker, None).await?;
+            self.lock().log_in()?;
             Ok(Box::new(Connection { source: self.clone(), broker, generation, is_in_use: false }) as _)
         })
     }
@@ -101,6 +111,7 @@ struct Connection {
 impl Connection {
     async fn round_trip(&self, request: Bytes) -> Result<Bytes, SourceError> {
         self.source.transit(self.broker, Some(self.generation)).await?;
+        let slow_ms = self.source.lock().slow_ms(request.clone());
         let mut reply = self.source.lock().answer(self.broker, request);
         let response = loop {
             let fetch = match reply {
@@ -111,6 +122,9 @@ impl Connection {
             sleep(Duration::from_millis(until_step_ms)).await;
             reply = self.source.lock().continue_fetch(fetch);
         };
+        if let Some(slow_ms) = slow_ms {
+            sleep(Duration::from_millis(slow_ms)).await;
+        }
         self.source.transit(self.broker, Some(self.generation)).await?;
         Ok(self.source.lock().garble(response))
     }
@@ -127,12 +141,13 @@ impl SourceConnection for Connection {
         source.brokers[self.broker].generation == self.generation || source.random.per_mille(500)
     }
 
-    fn exchange(
-        &mut self,
+    fn exchange<'a>(
+        &'a mut self,
         request: Bytes,
         max_bytes: usize,
         timeout: Duration,
-    ) -> PortFuture<'_, Result<Bytes, SourceError>> {
+        admit: Admission<'a>,
+    ) -> PortFuture<'a, Result<Bytes, SourceError>> {
         Box::pin(async move {
             assert!(
                 !std::mem::replace(&mut self.is_in_use, true),
@@ -141,6 +156,7 @@ impl SourceConnection for Connection {
             let late = |_| SourceError::Unavailable("the response is late".to_owned());
             let response = tokio::time::timeout(timeout, self.round_trip(request)).await.map_err(late)??;
             assert!(response.len() <= max_bytes, "the mirror's limit is too low for a small response");
+            admit(response.len()).await;
             self.is_in_use = false;
             Ok(response)
         })

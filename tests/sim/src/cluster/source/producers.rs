@@ -8,12 +8,12 @@ use odradek_model::{Offset, ProducerId, TopicIdPartition};
 use odradek_records::BatchOptions;
 
 use super::history::{BatchId, Content};
-use super::{Source, Work};
+use super::{Commit, Source};
 use crate::cluster::profile::MirrorProfile;
 use crate::cluster::record;
 
 /// The producer within the numbers of the source's records. No client has this index.
-const WRITER: u64 = 1_000;
+pub(in crate::cluster) const WRITER: u64 = 1_000;
 /// The id of the idempotent producer, with which the mirroring cluster's producer begins too.
 const IDEMPOTENT: ProducerId = 0;
 /// So few keys that the cleaner removes most batches.
@@ -23,8 +23,8 @@ const KEYS: u64 = 6;
 struct Transaction {
     producer: ProducerId,
     batches: Vec<BatchId>,
-    /// The partition of the input, and the processed offsets, until the group's coordinator has its marker.
-    processed: Option<(i32, Offset, Offset)>,
+    /// The partition of the input, and the end of the processed offsets, until the group's coordinator has its marker.
+    processed: Option<(i32, Offset)>,
     decides_at: u64,
     /// Whether it commits.
     decision: Option<bool>,
@@ -131,7 +131,7 @@ impl Source {
             let input = self.pick_partition(MirrorProfile::INPUT)?;
             let (from, to) =
                 (self.offsets.get(&input.partition).copied().unwrap_or(0), self.logs[&input].high_watermark);
-            transaction.processed = Some((from < to).then_some((input.partition, from, to))?);
+            transaction.processed = Some((from < to).then_some((input.partition, to))?);
         }
         Some(transaction)
     }
@@ -150,9 +150,18 @@ impl Source {
         let is_committed =
             |id: &BatchId| self.history[*id].offsets.end <= self.logs[&self.history[*id].key].high_watermark;
         if transaction.batches.is_empty() || (may_write && self.random.per_mille(250)) {
-            let others = [MirrorProfile::TABLE, MirrorProfile::TABLE, MirrorProfile::INPUT];
+            let others = [
+                MirrorProfile::TABLE,
+                MirrorProfile::TABLE,
+                MirrorProfile::INPUT,
+                MirrorProfile::OUTPUT,
+                MirrorProfile::EVENTS,
+            ];
             let topic = if slot == 0 { MirrorProfile::OUTPUT } else { self.random.pick(&others) };
-            let key = self.pick_partition(topic).expect("these topics always exist");
+            let key = self
+                .pick_partition(topic)
+                .or_else(|| self.pick_partition(MirrorProfile::TABLE))
+                .expect("the table always exists");
             transaction.batches.push(self.write_records(key, BatchOptions::transactional(transaction.producer, 0, 0)));
         } else if self.now >= transaction.decides_at && transaction.batches.iter().all(is_committed) {
             self.decide(&mut transaction);
@@ -168,22 +177,24 @@ impl Source {
         targets.sort_unstable();
         targets.dedup();
         for target in targets {
+            // A promotion waits for the partitions anyway, so only a much later marker tests whether it waits for the group.
+            let is_last_offset = target.is_none() && !self.accepts_writes;
+            let longest_ms = if is_last_offset { 5 * MirrorProfile::QUIET_MS } else { self.profile.marker_delay_ms };
             let delay_ms =
-                if self.random.per_mille(400) { self.random.between(0, self.profile.marker_delay_ms) } else { 0 };
+                if is_last_offset || self.random.per_mille(400) { self.random.between(0, longest_ms) } else { 0 };
             transaction.markers.push((self.now + delay_ms, target));
         }
         for &output in transaction.batches.iter().filter(|_| is_commit) {
             self.history[output].acknowledged_at = Some(self.now);
-            self.works
-                .extend(transaction.processed.map(|(partition, from, _)| Work { input: (partition, from), output }));
         }
     }
 
     fn write_marker(&mut self, transaction: &Transaction, target: Option<TopicIdPartition>) {
         let is_commit = transaction.decision == Some(true);
         let Some(key) = target else {
-            if let Some((partition, _, offset)) = transaction.processed.filter(|_| is_commit) {
+            if let Some((partition, offset)) = transaction.processed.filter(|_| is_commit) {
                 self.offsets.insert(partition, offset);
+                self.commits.push(Commit { partition, offset, at: self.now });
                 self.trace(|| format!("the application has committed {offset} for partition {partition}"));
             }
             return;

@@ -1,22 +1,22 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Answers a mirror's requests for metadata, settings, offsets and groups, with the errors that Apache Kafka gives.
+//! Answers a mirror's requests for metadata, settings and offsets, with the errors that Apache Kafka gives.
 
 use bytes::Bytes;
-use odradek_model::{LeaderEpoch, TopicIdPartition};
+use odradek_model::{LeaderEpoch, Offset, TopicIdPartition};
 use odradek_wire::messages::{
     DescribeConfigsRequest, DescribeConfigsResource, DescribeConfigsResourceResult, DescribeConfigsResponse,
-    DescribeConfigsResult, EARLIEST_TIMESTAMP, FetchRequest, LATEST_TIMESTAMP, ListGroupsRequest, ListGroupsResponse,
-    ListOffsetsPartition, ListOffsetsPartitionResponse, ListOffsetsRequest, ListOffsetsResponse,
-    ListOffsetsTopicResponse, ListedGroup, MetadataRequest, MetadataResponse, MetadataResponseBroker,
-    MetadataResponsePartition, MetadataResponseTopic, OffsetFetchRequest, OffsetFetchResponse,
-    OffsetFetchResponseGroup, OffsetFetchResponsePartitions, OffsetFetchResponseTopics,
+    DescribeConfigsResult, DescribeShareGroupOffsetsRequest, EARLIEST_TIMESTAMP, EpochEndOffset, FetchRequest,
+    LATEST_TIMESTAMP, ListGroupsRequest, ListOffsetsPartition, ListOffsetsPartitionResponse, ListOffsetsRequest,
+    ListOffsetsResponse, ListOffsetsTopicResponse, MetadataRequest, MetadataResponse, MetadataResponseBroker,
+    MetadataResponsePartition, MetadataResponseTopic, OffsetFetchRequest, OffsetForLeaderEpochRequest,
+    OffsetForLeaderEpochResponse, OffsetForLeaderTopicResult,
 };
 use odradek_wire::{ApiKey, Decoder, ErrorCode, Message, RequestHeader};
 
 use super::fetches::{Reply, encode};
-use super::{BROKERS, Source, SourceLog, SourceTopic};
+use super::view::View;
+use super::{Source, SourceLog};
 use crate::Happening;
-use crate::cluster::profile::MirrorProfile;
 
 pub(super) const PORT: i32 = 9092;
 
@@ -34,6 +34,10 @@ impl Source {
             ApiKey::DescribeConfigs => (4, DescribeConfigsRequest::MAX_VERSION),
             ApiKey::ListGroups => (4, ListGroupsRequest::MAX_VERSION),
             ApiKey::OffsetFetch => (8, OffsetFetchRequest::MAX_VERSION),
+            ApiKey::OffsetForLeaderEpoch => (4, OffsetForLeaderEpochRequest::MAX_VERSION),
+            ApiKey::DescribeShareGroupOffsets if self.profile.has_share_group => {
+                (0, DescribeShareGroupOffsetsRequest::MAX_VERSION)
+            }
             _ => return None,
         };
         Some(if self.profile.has_old_versions { old } else { new })
@@ -46,18 +50,44 @@ impl Source {
         let mut decoder = Decoder::new(request);
         let header = RequestHeader::decode(&mut decoder).expect("a valid header");
         assert!(Some(header.version) <= self.version_of(header.key), "the source does not support {header:?}");
+        self.tally.add(Happening::CutOffBrokerAsked, self.is_cut_off(broker).into());
+        let view = self.view(broker);
         match header.key {
             ApiKey::Fetch => self.begin_fetch(broker, &body(decoder, &header), header),
-            ApiKey::Metadata => encode(&header, &self.metadata(&body(decoder, &header))),
-            ApiKey::ListOffsets => encode(&header, &self.list_offsets(broker, &body(decoder, &header))),
+            ApiKey::Metadata => encode(&header, &view.metadata(&body(decoder, &header))),
+            ApiKey::ListOffsets => {
+                let response = view.list_offsets(&body(decoder, &header));
+                let mut partitions = response.topics.iter().flat_map(|topic| &topic.partitions);
+                let lags = partitions.any(|partition| partition.error_code == ErrorCode::OffsetNotAvailable.code());
+                self.tally.add(Happening::SourceEndNotAvailable, lags.into());
+                encode(&header, &response)
+            }
+            ApiKey::OffsetForLeaderEpoch => encode(&header, &view.find_epoch_ends(&body(decoder, &header))),
             ApiKey::DescribeConfigs => {
                 let request: DescribeConfigsRequest = body(decoder, &header);
-                let results = request.resources.iter().map(|resource| self.describe_settings(resource)).collect();
+                let results = request.resources.iter().map(|resource| view.describe_settings(resource)).collect();
                 encode(&header, &DescribeConfigsResponse { throttle_time_ms: 0, results })
             }
-            ApiKey::ListGroups => encode(&header, &self.list_groups(broker)),
-            _ => encode(&header, &self.fetch_offsets(broker, &body(decoder, &header))),
+            ApiKey::ListGroups => encode(&header, &view.list_groups()),
+            ApiKey::DescribeShareGroupOffsets => encode(&header, &view.describe_starts(&body(decoder, &header))),
+            _ => {
+                let response = view.fetch_offsets(&body(decoder, &header));
+                let topics = response.groups.iter().flat_map(|group| &group.topics);
+                let mut partitions = topics.flat_map(|topic| &topic.partitions);
+                let is_unstable = partitions.any(|one| one.error_code == ErrorCode::UnstableOffsetCommit.code());
+                self.tally.add(Happening::SourceOffsetUnstable, is_unstable.into());
+                encode(&header, &response)
+            }
         }
+    }
+
+    /// By how much a Metadata response is late. The fetches go on meanwhile, so the mirror acts on outdated leaders or partitions.
+    pub(super) fn slow_ms(&mut self, request: Bytes) -> Option<u64> {
+        let mut decoder = Decoder::new(request);
+        let header = RequestHeader::decode(&mut decoder).ok().filter(|header| header.key == ApiKey::Metadata)?;
+        let topics = MetadataRequest::decode(&mut decoder, header.version).ok()?.topics;
+        let chance = if topics.is_some() { self.profile.slow_lookups } else { self.profile.slow_listings };
+        (self.now < self.faults_end && self.random.per_mille(chance)).then(|| self.random.between(500, 4_000))
     }
 
     pub(super) fn is_hostile(&mut self) -> bool {
@@ -80,33 +110,9 @@ impl Source {
         }
         bytes.into()
     }
+}
 
-    fn find_topic(&self, name: &str) -> Result<&SourceTopic, ErrorCode> {
-        let topic = self.topics.get(name).ok_or(ErrorCode::UnknownTopicOrPartition)?;
-        if self.now < topic.hidden_until { Err(ErrorCode::TopicAuthorizationFailed) } else { Ok(topic) }
-    }
-
-    /// The log that a request for a leader refers to.
-    pub(super) fn find_log(
-        &self,
-        broker: usize,
-        key: TopicIdPartition,
-        epoch: LeaderEpoch,
-    ) -> Result<&SourceLog, ErrorCode> {
-        let (name, _) = self.topics.iter().find(|(_, topic)| topic.id == key.topic).ok_or(ErrorCode::UnknownTopicId)?;
-        self.find_topic(name)?;
-        let log = self.logs.get(&key).ok_or(ErrorCode::UnknownTopicOrPartition)?;
-        if epoch > log.leader_epoch() {
-            Err(ErrorCode::UnknownLeaderEpoch)
-        } else if (0..log.leader_epoch()).contains(&epoch) {
-            Err(ErrorCode::FencedLeaderEpoch)
-        } else if log.leader == broker {
-            Ok(log)
-        } else {
-            Err(ErrorCode::NotLeaderOrFollower)
-        }
-    }
-
+impl View<'_> {
     fn metadata(&self, request: &MetadataRequest) -> MetadataResponse {
         let topics = if let Some(named) = &request.topics {
             assert!(!request.allow_auto_topic_creation, "a mirror must not create topics at its source");
@@ -116,7 +122,7 @@ impl Source {
         };
         let broker =
             |id| MetadataResponseBroker { node_id: id as i32, host: host_of(id).into(), port: PORT, rack: None };
-        let brokers = (0..BROKERS).map(broker).collect();
+        let brokers = self.listed_brokers().map(broker).collect();
         MetadataResponse { brokers, cluster_id: Some("source".into()), topics, ..MetadataResponse::default() }
     }
 
@@ -125,15 +131,16 @@ impl Source {
         let partition = |key: TopicIdPartition| MetadataResponsePartition {
             partition_index: key.partition,
             leader_id: self.logs[&key].leader as i32,
-            leader_epoch: if self.profile.hides_leader_epochs { -1 } else { self.logs[&key].leader_epoch() },
-            replica_nodes: (0..BROKERS as i32).collect(),
-            isr_nodes: (0..BROKERS as i32).collect(),
+            leader_epoch: if self.source.profile.hides_leader_epochs { -1 } else { self.logs[&key].leader_epoch() },
+            replica_nodes: (0..self.source.brokers.len() as i32).collect(),
+            isr_nodes: self.listed_brokers().map(|id| id as i32).collect(),
             ..MetadataResponsePartition::default()
         };
         match self.find_topic(name) {
             Ok(topic) => {
                 // Kafka lists the partitions in no particular order.
-                let partitions = self.keys_of(name).into_iter().rev().map(partition).collect();
+                let keys = (0..topic.partitions).map(|partition| TopicIdPartition { topic: topic.id, partition });
+                let partitions = keys.rev().map(partition).collect();
                 MetadataResponseTopic { topic_id: topic.id.0, partitions, ..described }
             }
             Err(error) => MetadataResponseTopic { error_code: error.code(), ..described },
@@ -141,9 +148,10 @@ impl Source {
     }
 
     fn describe_settings(&self, resource: &DescribeConfigsResource) -> DescribeConfigsResult {
-        let (name, retention_ms) = (&resource.resource_name, self.tombstone_retention_ms.to_string());
+        let (name, retention_ms) = (&resource.resource_name, self.source.tombstone_retention_ms.to_string());
+        let is_compacted = self.find_topic(name).is_ok_and(|topic| self.compacted.contains(&topic.id));
         let settings = [
-            ("cleanup.policy", if *name == MirrorProfile::TABLE { "compact" } else { "delete" }),
+            ("cleanup.policy", if is_compacted { "compact" } else { "delete" }),
             ("delete.retention.ms", &retention_ms),
             ("retention.bytes", "-1"),
             ("retention.ms", "-1"),
@@ -164,27 +172,35 @@ impl Source {
         }
     }
 
-    fn list_offsets(&self, broker: usize, request: &ListOffsetsRequest) -> ListOffsetsResponse {
-        let find = |name: &str, partition: &ListOffsetsPartition| {
-            let key = TopicIdPartition { topic: self.find_topic(name)?.id, partition: partition.partition_index };
-            let log = self.find_log(broker, key, partition.current_leader_epoch)?;
-            match partition.timestamp {
-                EARLIEST_TIMESTAMP => Ok(log.start),
-                LATEST_TIMESTAMP if log.visible_end(self.now) < log.high_watermark => {
-                    Err(ErrorCode::OffsetNotAvailable)
-                }
-                LATEST_TIMESTAMP => Ok(log.high_watermark),
-                other => unreachable!("a mirror does not search for the time {other}"),
-            }
-        };
+    fn find_named_log(&self, name: &str, partition: i32, epoch: LeaderEpoch) -> Result<&SourceLog, ErrorCode> {
+        self.find_log(TopicIdPartition { topic: self.find_topic(name)?.id, partition }, epoch)
+    }
+
+    /// The offset, and its leader epoch.
+    fn find_offset(&self, name: &str, partition: &ListOffsetsPartition) -> Result<(Offset, LeaderEpoch), ErrorCode> {
+        let log = self.find_named_log(name, partition.partition_index, partition.current_leader_epoch)?;
+        match partition.timestamp {
+            EARLIEST_TIMESTAMP => Ok((log.start, log.first_epoch())),
+            LATEST_TIMESTAMP => log
+                .latest_offset(self.source.now)
+                .map(|end| (end, log.leader_epoch()))
+                .ok_or(ErrorCode::OffsetNotAvailable),
+            other => unreachable!("a mirror does not search for the time {other}"),
+        }
+    }
+
+    fn list_offsets(&self, request: &ListOffsetsRequest) -> ListOffsetsResponse {
+        assert_eq!(request.isolation_level, 0, "a mirror reads uncommitted records");
         let topics = request.topics.iter().map(|topic| {
             let partitions = topic.partitions.iter().map(|partition| {
-                let found = find(&topic.name, partition);
+                let found = self.find_offset(&topic.name, partition);
+                let (offset, leader_epoch) = found.unwrap_or((-1, -1));
                 ListOffsetsPartitionResponse {
                     partition_index: partition.partition_index,
                     error_code: found.map_or_else(ErrorCode::code, |_| 0),
-                    offset: found.unwrap_or(-1),
-                    ..ListOffsetsPartitionResponse::default()
+                    timestamp: -1,
+                    offset,
+                    leader_epoch,
                 }
             });
             ListOffsetsTopicResponse { name: topic.name.clone(), partitions: partitions.collect() }
@@ -192,58 +208,17 @@ impl Source {
         ListOffsetsResponse { throttle_time_ms: 0, topics: topics.collect() }
     }
 
-    fn check_coordinator(&self, broker: usize) -> Result<(), ErrorCode> {
-        match self.coordinator {
-            (coordinator, _) if coordinator != broker => Err(ErrorCode::NotCoordinator),
-            (_, loading_until) if self.now < loading_until => Err(ErrorCode::CoordinatorLoadInProgress),
-            _ => Ok(()),
-        }
-    }
-
-    fn list_groups(&self, broker: usize) -> ListGroupsResponse {
-        let group = ListedGroup {
-            group_id: MirrorProfile::GROUP.into(),
-            protocol_type: "consumer".into(),
-            group_state: "Stable".into(),
-            group_type: "classic".into(),
-        };
-        match self.check_coordinator(broker) {
-            Ok(()) => ListGroupsResponse { groups: vec![group], ..ListGroupsResponse::default() },
-            Err(ErrorCode::NotCoordinator) => ListGroupsResponse::default(),
-            Err(error) => ListGroupsResponse { error_code: error.code(), ..ListGroupsResponse::default() },
-        }
-    }
-
-    /// A request for all topics leaves out those without a permission, and the partitions without a committed offset even if a
-    /// transaction has one for them (`OffsetMetadataManager.fetchAllOffsets`).
-    fn fetch_offsets(&mut self, broker: usize, request: &OffsetFetchRequest) -> OffsetFetchResponse {
-        let unstable = self.producers.pending_partition().filter(|_| request.require_stable);
-        self.tally.add(Happening::SourceOffsetUnstable, unstable.is_some().into());
-        let partitions = self.offsets.iter().map(|(&partition_index, &offset)| {
-            let is_unstable = unstable == Some(partition_index);
-            OffsetFetchResponsePartitions {
-                partition_index,
-                committed_offset: if is_unstable { -1 } else { offset },
-                committed_leader_epoch: if is_unstable { -1 } else { 40 },
-                metadata: Some("".into()),
-                error_code: if is_unstable { ErrorCode::UnstableOffsetCommit.code() } else { 0 },
-            }
+    fn find_epoch_ends(&self, request: &OffsetForLeaderEpochRequest) -> OffsetForLeaderEpochResponse {
+        let topics = request.topics.iter().map(|topic| {
+            let partitions = topic.partitions.iter().map(|asked| {
+                let log = self.find_named_log(&topic.topic, asked.partition, asked.current_leader_epoch);
+                let found = log.ok().and_then(|log| log.end_of_epoch(asked.leader_epoch));
+                let (leader_epoch, end_offset) = found.unwrap_or((-1, -1));
+                let error_code = log.map_or_else(ErrorCode::code, |_| 0);
+                EpochEndOffset { error_code, partition: asked.partition, leader_epoch, end_offset }
+            });
+            OffsetForLeaderTopicResult { topic: topic.topic.clone(), partitions: partitions.collect() }
         });
-        let input = self.find_topic(MirrorProfile::INPUT).ok().map(|topic| OffsetFetchResponseTopics {
-            name: MirrorProfile::INPUT.into(),
-            topic_id: topic.id.0,
-            partitions: partitions.collect(),
-        });
-        let error_code = self.check_coordinator(broker).map_or_else(ErrorCode::code, |()| 0);
-        let groups = request.groups.iter().map(|group| OffsetFetchResponseGroup {
-            group_id: group.group_id.clone(),
-            topics: input
-                .iter()
-                .filter(|_| error_code == 0 && group.group_id == MirrorProfile::GROUP)
-                .cloned()
-                .collect(),
-            error_code,
-        });
-        OffsetFetchResponse { groups: groups.collect(), ..OffsetFetchResponse::default() }
+        OffsetForLeaderEpochResponse { throttle_time_ms: 0, topics: topics.collect() }
     }
 }

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 //! The client of a run with a mirror. It sends the administrator's commands, reads the offsets that were copied for the
-//! application's group, and tries to write to the mirrored topics all the time.
+//! application's group and for the share group, and tries to write to the mirrored topics all the time.
 //!
 //! Its producer begins with id 0 and sequence 0 in each partition, so it collides with the source's idempotent producer.
 
@@ -11,9 +11,10 @@ use odradek_metadata::{AlterMirror, ControllerCommand};
 use odradek_model::{OFFSETS_TOPIC, Offset, ProducerId, TopicId, TopicIdPartition};
 use odradek_partition::Acks;
 use odradek_records::{BatchBuilder, BatchOptions};
+use odradek_wire::messages::{DescribeShareGroupOffsetsRequest, DescribeShareGroupOffsetsRequestGroup};
 
 use super::{ClientMetadata, ClientOutput};
-use crate::cluster::message::{CallId, ClientError, Request, Response};
+use crate::cluster::message::{CallId, ClientError, QueueRequest, QueueResponse, Request, Response};
 use crate::cluster::profile::{MirrorProfile, WALL_MS};
 use crate::cluster::record;
 
@@ -30,14 +31,15 @@ pub(in crate::cluster) enum MirrorEvent {
     },
     /// The first batch in a partition was rejected for its sequence number.
     FirstBatchRejected(TopicIdPartition),
-    /// The group's offset for each partition of the input.
-    Offsets(BTreeMap<i32, Offset>),
+    /// A group, and its offset for each partition of the input.
+    Offsets(&'static str, BTreeMap<i32, Offset>),
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Call {
     Command,
     Offsets,
+    Starts,
     Produce(TopicIdPartition),
 }
 
@@ -56,6 +58,7 @@ pub(in crate::cluster) struct MirrorClient {
     calls: BTreeMap<CallId, Call>,
     writers: BTreeMap<TopicIdPartition, Writer>,
     records: u64,
+    has_share_group: bool,
     /// The topics to which it writes.
     pub(in crate::cluster) targets: BTreeSet<TopicId>,
     /// The command that it sends next.
@@ -64,13 +67,14 @@ pub(in crate::cluster) struct MirrorClient {
 }
 
 impl MirrorClient {
-    pub(in crate::cluster) fn new(client: usize, seed: u64) -> Self {
+    pub(in crate::cluster) fn new(client: usize, mirror: &MirrorProfile, seed: u64) -> Self {
         Self {
             id: client as u64,
             metadata: ClientMetadata::with_journals(client, seed),
             calls: BTreeMap::new(),
             writers: BTreeMap::new(),
             records: 0,
+            has_share_group: mirror.has_share_group,
             targets: BTreeSet::new(),
             command: None,
             events: Vec::new(),
@@ -102,6 +106,16 @@ impl MirrorClient {
             };
             let request = Request::Group(MirrorProfile::GROUP.to_owned(), GroupRequest::Fetch(fetch));
             self.send(log, Call::Offsets, request, &mut outputs);
+        }
+        if let Some(log) = self.metadata.journal(OFFSETS_TOPIC, MirrorProfile::SHARE_GROUP)
+            && self.has_share_group
+            && self.may_send(Call::Starts)
+            && self.metadata.random.per_mille(250)
+        {
+            let group =
+                DescribeShareGroupOffsetsRequestGroup { group_id: MirrorProfile::SHARE_GROUP.into(), topics: None };
+            let request = QueueRequest::Describe(DescribeShareGroupOffsetsRequest { groups: vec![group] });
+            self.send(log, Call::Starts, Request::Queue(request), &mut outputs);
         }
         let is_free = |key: &TopicIdPartition| self.targets.contains(&key.topic) && self.may_send(Call::Produce(*key));
         let keys: Vec<_> = self.metadata.partitions.keys().copied().filter(is_free).collect();
@@ -147,8 +161,20 @@ impl MirrorClient {
             {
                 let input = response.topics.iter().filter(|topic| &*topic.topic == MirrorProfile::INPUT);
                 let offsets = input.flat_map(|topic| &topic.partitions).filter(|fetched| fetched.offset >= 0);
-                self.events
-                    .push(MirrorEvent::Offsets(offsets.map(|fetched| (fetched.partition, fetched.offset)).collect()));
+                self.events.push(MirrorEvent::Offsets(
+                    MirrorProfile::GROUP,
+                    offsets.map(|fetched| (fetched.partition, fetched.offset)).collect(),
+                ));
+            }
+            (Some(Call::Starts), Some(Response::Queue(QueueResponse::Describe(response))))
+                if response.groups[0].error_code == 0 =>
+            {
+                let partitions = || response.groups[0].topics.iter().flat_map(|topic| &topic.partitions);
+                if partitions().all(|described| described.error_code == 0) {
+                    let starts = partitions().filter(|described| described.start_offset >= 0);
+                    let starts = starts.map(|described| (described.partition_index, described.start_offset));
+                    self.events.push(MirrorEvent::Offsets(MirrorProfile::SHARE_GROUP, starts.collect()));
+                }
             }
             (Some(Call::Produce(key)), Some(Response::Produce(Ok(batch)))) => {
                 let writer = self.writers.entry(key).or_default();

@@ -32,7 +32,7 @@ use crate::ViolationKind;
 use crate::cluster::folder::log_folder;
 use crate::cluster::message::{CallId, Response};
 use crate::cluster::observation::ProcessObservation;
-use crate::cluster::oracle::backup::{CAUGHT_UP_GROUP, ClusterHistory, Numbers};
+use crate::cluster::oracle::backup::{Acknowledged, CAUGHT_UP_GROUP, ClusterHistory, Numbers};
 use crate::cluster::oracle::{Entry, entries, entries_on_disk};
 use crate::cluster::profile::{RETENTION, TieredProfile, WALL_MS};
 use crate::cluster::store::{StoreEvent, parse_full_key};
@@ -119,12 +119,26 @@ impl World {
         self.backup.history.observe_client(observation, now_ms);
     }
 
+    /// Notes a stable record that a mirror has copied. Each later recovery point has to include it, like an acknowledged record.
+    pub(super) fn expect_in_backup(&mut self, key: TopicIdPartition, record: Option<(Offset, u64)>) {
+        let (at_ms, is_paused) = (self.wall_ms(), self.backup.history.is_paused);
+        if let Some((offset, number)) = record.filter(|_| !is_paused)
+            && let Some(history) = self.backup.history.partitions.get_mut(&key)
+            && let Some(leader_epoch) = self.newest_image.partition(key).map(|partition| partition.leader_epoch)
+        {
+            history.acknowledged.push(Acknowledged { at_ms, leader_epoch, offset, number });
+        }
+    }
+
+    /// Tells the checker what the source of a mirrored partition may have removed.
+    pub(super) fn allow_removals_in_backup(&mut self, key: TopicIdPartition, log_start: Offset, is_compacted: bool) {
+        self.backup.history.allow_log_start(key, log_start);
+        self.backup.history.partitions.entry(key).and_modify(|history| history.is_compacted |= is_compacted);
+    }
+
     pub(super) fn observe_backup(&mut self, id: usize, observation: &ProcessObservation) {
         if self.profile.backup.is_none() {
             return;
-        }
-        if self.profile.mirror.is_some() {
-            return self.follow_restore();
         }
         if matches!(observation, ProcessObservation::Store(_)) {
             let settled_ms = self.wall_ms() - TieredProfile::DELETE_DELAY_MS as i64;
@@ -184,6 +198,10 @@ impl World {
             return;
         }
         self.sim.trace(|| format!("backup: the stage of the restore is {stage:?}"));
+        if stage == Some(RestoreStage::Done) && self.profile.mirror.is_some() {
+            // A mirror adds the partitions that the backup lacks again, under the same ids.
+            self.backup.history.partitions.retain(|_, history| history.restored.is_some());
+        }
         let within_ms = match stage {
             Some(RestoreStage::Copying) => self.sim.random.pick(&[300, 1_500]),
             Some(RestoreStage::Loading) => 30,

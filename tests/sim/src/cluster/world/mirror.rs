@@ -1,12 +1,13 @@
 // SPDX-License-Identifier: Apache-2.0
 //! Leads a run with a mirror through its phases. docs/design/testing-simulation.md lists the properties under "Simulation of mirrors".
 //!
-//! `administrator` decides which command is due, `checks` shows the logs, the sync point and the copied offsets to the checkers, and
-//! `ending` ends the mirror after the faults. In some runs, `restore` first destroys the cluster and restores it.
+//! `administrator` decides which command is due, `checks` shows the logs and the sync point to the checkers, `offsets` checks the copied
+//! groups, and `ending` ends the mirror after the faults. In some runs, `restore` first destroys the cluster and restores it.
 
 mod administrator;
 mod checks;
 mod ending;
+mod offsets;
 mod restore;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -47,8 +48,8 @@ pub(super) struct MirrorRun {
     has_clock_jumped: bool,
     /// The logs are incomplete during a restore.
     is_restoring: bool,
-    /// The group's offsets in the last response.
-    offsets: BTreeMap<i32, Offset>,
+    /// The offsets of each group in its last response.
+    offsets: BTreeMap<&'static str, BTreeMap<i32, Offset>>,
     /// Whether the local producer writes to the mirrored topics, and to the topic for `reuse`.
     writes: bool,
     writes_reused: bool,
@@ -98,7 +99,7 @@ impl World {
 
     /// Adds the client, starts the source, and plans the administrator's work for the faults that begin next.
     pub(in crate::cluster) fn begin_mirror(&mut self, mirror: MirrorProfile) {
-        self.add_client(|id, seed| Client::Mirror(Box::new(MirrorClient::new(id, seed))));
+        self.add_client(|id, seed| Client::Mirror(Box::new(MirrorClient::new(id, &mirror, seed))));
         self.mirror.intentions.absent_until = u64::MAX;
         self.sim.schedule(STEP_MS - self.sim.now % STEP_MS, Event::WatchMirror);
         if let Some(reused) = mirror.reused {
@@ -165,24 +166,23 @@ impl World {
         for line in source.lines.as_mut().map_or_default(std::mem::take) {
             self.sim.trace(|| line);
         }
-        // The checkers of tiered storage have to know which records may be deleted.
-        let tiered = self
-            .mirror
-            .checkers
-            .iter()
-            .filter(|(key, _)| self.newest_image.bucket_state(**key).is_some_and(|state| !state.phase.is_backup()));
-        let starts: Vec<_> =
-            tiered.map(|(key, checker)| (*key, source.disturbances[&checker.source_key].highest_start())).collect();
-        for (key, offset) in starts {
-            let deletion = Observation::DeleteRecordsSent { key, offset };
-            self.sim.check(self.oracle.observe_client(1, &deletion));
-            self.observe_tiered_client(1, &deletion);
+        // The checkers of backups and of tiered storage have to know which records may be deleted.
+        for (key, source_key) in
+            self.mirror.checkers.iter().map(|(key, one)| (*key, one.source_key)).collect::<Vec<_>>()
+        {
+            let offset = source.disturbances[&source_key].highest_start();
+            self.allow_removals_in_backup(key, offset, source.is_compacted(source_key));
+            if self.newest_image.bucket_state(key).is_some_and(|state| !state.phase.is_backup()) {
+                let deletion = Observation::DeleteRecordsSent { key, offset };
+                self.sim.check(self.oracle.observe_client(1, &deletion));
+                self.observe_tiered_client(1, &deletion);
+            }
         }
     }
 
     /// A topic that is to pass a check gets no batch before that.
     fn producer_targets(&self) -> BTreeSet<TopicId> {
-        let is_ending = self.mirror.intentions.ending.is_some();
+        let is_ending = self.mirror.intentions.is_ending;
         let is_taken = |mirrored: &MirroredTopic| match mirrored.state {
             // The next mirror checks the topic again, if this one is deleted.
             MirrorState::Refused => is_ending && self.newest_image.mirror_by_id(mirrored.mirror_id).is_some(),
@@ -212,13 +212,7 @@ impl World {
                     self.with_partition(key, Violation::new(ViolationKind::SourceProducerKept, reason.to_owned()))
                 ));
             }
-            MirrorEvent::Offsets(offsets) => {
-                if offsets != self.mirror.offsets {
-                    self.sim.trace(|| format!("mirror: the group has the offsets {offsets:?}"));
-                    self.mirror.offsets = offsets;
-                    self.check_copied_offsets();
-                }
-            }
+            MirrorEvent::Offsets(group, offsets) => self.observe_copied_offsets(group, offsets),
         }
     }
 }

@@ -342,7 +342,9 @@ impl World {
         let log_start = facts.state.log_start.0;
         let may_be_forgotten = self.oracle.may_have_lost_transactions() && self.oracle.records.may_have_lost(key);
         let is_excused = may_be_forgotten && log_start > 0 && facts.last_stable_offset <= log_start;
-        facts.last_stable_offset < facts.state.tiered_end() && !is_excused
+        // A mirror fetches the marker from its source again, and a failover writes it.
+        let is_mirrored = self.newest_image.topic_by_id(key.topic).is_some_and(|topic| topic.is_mirrored());
+        facts.last_stable_offset < facts.state.tiered_end() && !is_excused && !is_mirrored
     }
 
     /// These properties hold even after an unclean election or a loss of power.

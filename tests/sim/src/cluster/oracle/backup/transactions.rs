@@ -8,6 +8,8 @@ use odradek_model::{Offset, Timestamp, TopicIdPartition};
 
 use super::cut::CutContent;
 use super::partition::LogContent;
+use crate::cluster::record::producer_of;
+use crate::cluster::source::WRITER;
 use crate::cluster::workload::{OFFSET_TOPIC, Observation};
 use crate::{Violation, ViolationKind};
 
@@ -71,7 +73,8 @@ impl Transactions {
     /// Whether consumers with `read_committed` must get a record. `outcome` decides for the transactions of the running cluster.
     pub(super) fn is_visible(&self, record: u64, outcome: impl Fn(u64) -> Option<bool>) -> Option<bool> {
         match self.of_record.get(&record) {
-            None => Some(true),
+            // The checker of mirrors knows the outcomes of the source's records.
+            None => (producer_of(record) != WRITER).then_some(true),
             Some(transaction) if self.by_number.contains_key(transaction) => outcome(*transaction),
             Some(_) => self.inherited.get(&record).copied().flatten(),
         }

@@ -62,6 +62,30 @@ impl World {
         Ok(())
     }
 
+    /// Checks the moment and the ends of a restored cluster whose mirror goes on at once. The checker of mirrors reads the records.
+    pub(in crate::cluster::world) fn check_restored_ends(&mut self) -> Result<(), Violation> {
+        let moment = self.check_restored_moment()?;
+        let point_ms = self.backup.history.reported_point_ms;
+        self.backup.history.check_metadata(point_ms, &mut self.sim.tally)?;
+        for key in self.restored_keys() {
+            let history = &self.backup.history.partitions[&key];
+            let (end, cut) = (history.restored_end(), moment.as_ref().and_then(|moment| moment.cut.logs.get(&key)));
+            let outcome = match cut {
+                Some(cut) if cut.is_protected => cut.check_restored(end, &LogContent::default()),
+                Some(_) => Ok(()),
+                None => history.check_promised(point_ms, end, &Numbers::new(), &|_| None),
+            };
+            outcome.map_err(|violation| self.with_partition(key, violation))?;
+            self.retry(|world| {
+                let leader = world.leader_id(key).and_then(|id| world.machines[id].process.as_ref());
+                let is_complete = leader.and_then(|leader| leader.ends(key)).is_some_and(|(log_end, _)| log_end >= end);
+                let violation = Violation::new(ViolationKind::RestoredRecordMissing, format!("does not reach {end}"));
+                if is_complete { Ok(()) } else { Err(world.with_partition(key, violation)) }
+            })?;
+        }
+        Ok(())
+    }
+
     pub(super) fn check_restored_topic(&mut self) -> Result<(), Violation> {
         self.check_last_uploads()?;
         for (key, (_, log_end)) in self.check_restored_logs(None)? {

@@ -62,8 +62,13 @@ impl World {
         self.retry(|world| (world.backup.history.reported_point_ms > 0).then_some(()).ok_or_else(stuck))?;
         self.begin_faults();
         self.administrator().is_active = true;
-        self.advance(self.profile.faults_ms - BEFORE_END_MS)?;
-        (self.backup.has_had_disaster, self.backup.requested) = (true, self.choose_moment(target));
+        while self.sim.now < self.sim.faults_end - BEFORE_END_MS {
+            self.advance(100)?;
+        }
+        let requested = self.choose_moment(target);
+        self.backup.has_had_disaster = true;
+        self.verify_backup(&requested.choice)?;
+        self.backup.requested = requested;
         self.replace_cluster();
         Ok(())
     }

@@ -10,7 +10,7 @@ use uuid::Uuid;
 use super::NAME;
 use crate::Happening;
 use crate::cluster::profile::{MirrorEnding, MirrorProfile};
-use crate::cluster::source::{BROKERS, address_of};
+use crate::cluster::source::address_of;
 use crate::cluster::world::World;
 
 /// The shortest and the longest time for which the mirror is paused or deleted.
@@ -23,8 +23,7 @@ pub(super) struct Intentions {
     pub(super) absent_until: u64,
     paused_until: u64,
     pub(super) ends_at: Option<u64>,
-    /// Once the ending has begun: the partitions of the input for which the group had an offset at that time.
-    pub(super) ending: Option<BTreeSet<i32>>,
+    pub(super) is_ending: bool,
     /// The topics that cannot be promoted, and are failed over instead.
     pub(super) abandoned: BTreeSet<String>,
     /// The topics that a promotion or a failover may have named.
@@ -35,7 +34,7 @@ pub(super) struct Intentions {
 fn spec(mirror: &MirrorProfile) -> MirrorSpec {
     let patterns = |pattern: String| NamePatterns { include: vec![pattern], exclude: Vec::new() };
     MirrorSpec {
-        source: MirrorSource { bootstrap: (0..BROKERS).map(address_of).collect(), ..MirrorSource::default() },
+        source: MirrorSource { bootstrap: (0..mirror.brokers).map(address_of).collect(), ..MirrorSource::default() },
         topics: patterns(format!("{}*", MirrorProfile::PREFIX)),
         groups: patterns("*".to_owned()),
         reuse: mirror.reused.map(|_| MirrorProfile::REUSED.to_owned()).into_iter().collect(),
@@ -68,13 +67,13 @@ impl World {
     fn change_intentions(&mut self, mirror: &MirrorProfile) {
         let (sim, source) = (&mut self.sim, self.mirror.source());
         let intentions = &mut self.mirror.intentions;
-        if intentions.ending.is_some() {
+        if intentions.is_ending {
             return;
         }
         if intentions.ends_at.is_some_and(|at| at <= sim.now) {
             sim.trace(|| format!("mirror: the {:?} begins", mirror.ending));
             let mut source = source.lock();
-            intentions.ending = Some(source.offsets.keys().copied().collect());
+            intentions.is_ending = true;
             match mirror.ending {
                 MirrorEnding::Promotion if source.accepts_writes => {
                     source.accepts_writes = false;
@@ -100,7 +99,9 @@ impl World {
 
     fn next_ending_change(&mut self, ending: MirrorEnding) -> Option<MirrorChange> {
         let intentions = &mut self.mirror.intentions;
-        intentions.ending.as_ref()?;
+        if !intentions.is_ending {
+            return None;
+        }
         let topics_with = |is_selected: &dyn Fn(&str, MirrorState) -> bool| -> Vec<String> {
             let topics = self.newest_image.mirrored_topics();
             let selected = topics.filter(|(topic, mirrored)| is_selected(topic.name.as_str(), mirrored.state));

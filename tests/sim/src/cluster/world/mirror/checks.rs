@@ -1,10 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Checks a mirror while it runs: the changes of its topics' states, the leaders' logs, its description, and the copied offsets.
+//! Checks a mirror while it runs: the changes of its topics' states, the leaders' logs, and its description.
 
 use std::sync::Arc;
 
 use odradek_metadata::{Image, MirrorCheck, MirrorEnd, MirrorState, TopicImage};
-use odradek_model::{BrokerId, Offset, TopicIdPartition};
+use odradek_model::{BrokerId, TopicIdPartition};
 use odradek_partition::Partition;
 use odradek_wire::messages::{MirrorDescription, MirrorProblem};
 
@@ -140,6 +140,7 @@ impl World {
         let source = self.mirror.source();
         let Some((log, checker)) = self.local_log(id, key).zip(self.mirror.checkers.get_mut(&key)) else { return };
         let outcome = checker.check(&log, &source.lock(), self.sim.now);
+        self.expect_in_backup(key, log.visible.last().copied());
         self.sim.tally.note(Happening::CopyChecked);
         self.sim.check(outcome.map_err(|Violation { kind, reason }| {
             self.with_partition(key, Violation::new(kind, format!("on broker {id}, {reason}")))
@@ -170,10 +171,8 @@ impl World {
                 continue;
             }
             self.sim.tally.note(Happening::SyncPointChecked);
-            let of_topic =
-                source.history.batches().iter().filter(|batch| source.logs[&batch.key].topic == &*topic.name);
-            let earlier = of_topic.filter(|batch| batch.acknowledged_at.is_some_and(|at| at < sync_point));
-            if let Some(batch) = self.find_missing(earlier, &source) {
+            let keys = source.keys_of(&topic.name);
+            if let Some(batch) = keys.into_iter().find_map(|key| self.find_missing(key, sync_point, &source)) {
                 let reason = format!("the sync point is {sync_point}, but {} lacks {batch:?}", topic.name);
                 self.sim.violate(ViolationKind::SyncPointTooLate, reason);
             }
@@ -184,9 +183,12 @@ impl World {
         let mut disturbances = source.disturbances.iter().filter(|(key, _)| source.logs[key].topic == topic);
         match &*problem.reason {
             MirrorProblem::INVALID_RECORDS => disturbances.any(|(_, disturbances)| disturbances.was_invalid),
-            MirrorProblem::MISSING_MARKER => topic == MirrorProfile::TABLE && source.removes_markers(),
-            // The check after a restore also fails if the source has deleted the last batch.
-            MirrorProblem::DIVERGED if self.backup.has_had_disaster => true,
+            MirrorProblem::MISSING_MARKER => disturbances.any(|(_, was)| was.cleaned_end > 0),
+            // The check after a restore also fails if the source has deleted the last batch, or has compacted it away.
+            MirrorProblem::DIVERGED if self.backup.has_had_disaster => {
+                disturbances.any(|(_, was)| was.has_lost_records || was.highest_start() > 0 || was.cleaned_end > 0)
+            }
+            MirrorProblem::DIVERGED if self.is_compacted_past_end(topic, problem.partition, source) => true,
             _ if topic == MirrorProfile::REUSED => {
                 self.profile.mirror.is_some_and(|mirror| mirror.reused == Some(ReusedTopic::Written))
             }
@@ -194,84 +196,40 @@ impl World {
         }
     }
 
-    /// The first of these batches that a failover would certainly lose. A leader's log contains all committed records.
-    fn find_missing<'a>(
+    /// Whether the source's cleaner has passed the last batch of the log here. The mirror then stops unless a leader epoch proves
+    /// that the history is the same.
+    fn is_compacted_past_end(&self, topic: &str, partition: i32, source: &Source) -> bool {
+        let Some(topic) = self.newest_image.topic(topic) else { return false };
+        let source_key =
+            topic.mirror.as_ref().map(|mirrored| TopicIdPartition { topic: mirrored.source_topic_id, partition });
+        let cleaned_end = source_key.and_then(|key| source.disturbances.get(&key)).map_or(0, |was| was.cleaned_end);
+        let key = TopicIdPartition { topic: topic.id, partition };
+        let end = self.serving_leader(key).and_then(|(_, leader)| leader.ends(key)).map_or(1, |(end, _)| end);
+        cleaned_end >= end.max(1)
+    }
+
+    /// The first batch of a partition that the source has acknowledged before that moment, and that a failover would certainly lose.
+    /// A leader's log contains all committed records.
+    pub(super) fn find_missing<'a>(
         &self,
-        batches: impl Iterator<Item = &'a WrittenBatch>,
-        source: &Source,
+        source_key: TopicIdPartition,
+        moment: u64,
+        source: &'a Source,
     ) -> Option<&'a WrittenBatch> {
-        let log_end = |source_key: TopicIdPartition| -> Option<Offset> {
-            let topic = self.newest_image.topic(source.logs[&source_key].topic)?;
-            topic.mirror.as_ref().filter(|mirrored| mirrored.source_topic_id == source_key.topic)?;
-            let key = TopicIdPartition { topic: topic.id, partition: source_key.partition };
-            if self.newest_image.partition(key).is_none() {
-                return Some(0);
-            }
+        let topic = self.newest_image.topic(source.logs[&source_key].topic)?;
+        topic.mirror.as_ref().filter(|mirrored| mirrored.source_topic_id == source_key.topic)?;
+        let key = TopicIdPartition { topic: topic.id, partition: source_key.partition };
+        let end = if self.newest_image.partition(key).is_some() {
             let (_, leader) = self.serving_leader(key).filter(|_| !self.may_lack_records(key))?;
-            Some(leader.ends(key)?.0.max(self.tiered_end(key)))
+            leader.ends(key)?.0.max(self.tiered_end(key))
+        } else {
+            0
         };
-        let mut ends = std::collections::BTreeMap::new();
-        let mut missing = batches.filter(|batch| {
-            ends.entry(batch.key).or_insert_with(|| log_end(batch.key)).is_some_and(|end| end < batch.needed_end)
-        });
-        missing.find(|batch| is_promised(batch, source))
-    }
-
-    /// Whether an image has the application's output among the topics that a sync point has to cover, or has ended it since.
-    fn is_output_covered(&self, image: &Image) -> bool {
-        let mirrored = image.topic(MirrorProfile::OUTPUT).and_then(|topic| topic.mirror.as_ref());
-        mirrored.is_some_and(|mirrored| {
-            self.newest_image.mirror_by_id(mirrored.mirror_id).is_some()
-                && matches!(mirrored.state, MirrorState::Mirroring | MirrorState::Promoting | MirrorState::Ended(_))
+        source.history.batches().iter().find(|batch| {
+            end < batch.needed_end
+                && batch.key == source_key
+                && batch.acknowledged_at.is_some_and(|at| at < moment)
+                && is_promised(batch, source)
         })
-    }
-
-    pub(super) fn note_covered_output(&mut self) {
-        let mut processes = self.machines.iter().filter_map(|machine| machine.process.as_ref());
-        if self.newest_image.topic(MirrorProfile::OUTPUT).is_some_and(|topic| topic.is_mirrored())
-            && self.is_output_covered(&self.newest_image)
-            && processes.all(|process| !process.is_serving() || self.is_output_covered(&process.image()))
-        {
-            self.mirror.output_covered_since.get_or_insert(self.sim.now);
-        }
-    }
-
-    /// Checks that the application would skip no work if it continued here with the copied offsets.
-    pub(super) fn check_copied_offsets(&mut self) {
-        let source = self.mirror.source();
-        let source = source.lock();
-        let is_disturbed = |topic| {
-            let mut disturbances = source.keys_of(topic).into_iter().map(|key| &source.disturbances[&key]);
-            disturbances.any(|was| {
-                was.has_lost_records || (topic == MirrorProfile::OUTPUT && (was.was_invalid || was.was_hidden))
-            })
-        };
-        if is_disturbed(MirrorProfile::INPUT) {
-            return self.sim.tally.note(Happening::CopiedOffsetExcused);
-        }
-        for (partition, &offset) in &self.mirror.offsets {
-            if source.offsets.get(partition).is_none_or(|committed| *committed < offset) {
-                let reason = format!(
-                    "the group has offset {offset} for partition {partition}, but only {:?} at the source",
-                    source.offsets
-                );
-                self.sim.violate(ViolationKind::WorkSkipped, reason);
-            }
-        }
-        let is_abandoned = self.mirror.intentions.abandoned.contains(MirrorProfile::OUTPUT);
-        let Some(since) =
-            self.mirror.output_covered_since.filter(|_| !is_disturbed(MirrorProfile::OUTPUT) && !is_abandoned)
-        else {
-            return self.sim.tally.note(Happening::CopiedOffsetExcused);
-        };
-        self.sim.tally.note(Happening::CopiedOffsetChecked);
-        let done = source.works.iter().filter(|work| self.mirror.offsets.get(&work.input.0) > Some(&work.input.1));
-        let outputs =
-            done.map(|work| &source.history[work.output]).filter(|output| output.acknowledged_at > Some(since));
-        if let Some(output) = self.find_missing(outputs, &source) {
-            let reason =
-                format!("the group has the offsets {:?}, but its results lack {output:?}", self.mirror.offsets);
-            self.sim.violate(ViolationKind::WorkSkipped, reason);
-        }
     }
 }

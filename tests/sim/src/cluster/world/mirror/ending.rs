@@ -4,11 +4,10 @@
 //! The mirror has to catch up, unless its ending has begun. Each topic is then promoted or failed over, and has to accept
 //! records. A topic that the mirror has stopped for a good reason cannot be promoted, so the administrator fails it over.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use odradek_metadata::{MirrorEnd, MirrorState};
-use odradek_model::{OFFSETS_TOPIC, Offset, TopicIdPartition};
+use odradek_model::{Offset, TopicIdPartition};
 use odradek_wire::messages::{MirrorProblem, MirroredTopicDescription};
 
 use crate::cluster::oracle::mirror::CopyChecker;
@@ -75,24 +74,22 @@ impl World {
         stopped.chain(self.waiting_topics()).collect()
     }
 
-    /// The topics that wait for a source that has lost records, without being able to prove that. They hold back the sync point.
-    ///
-    /// A source that ends exactly one offset below the copy looks like a new leader with an old high watermark. And where two
-    /// histories have met, a transaction of the first one may never get its marker.
+    /// The topics that wait for the marker of a transaction that the source has lost, and whose records are deleted on both sides.
+    /// They hold back the sync point.
     fn waiting_topics(&self) -> Vec<String> {
         let source = self.mirror.source();
         let source = source.lock();
         let waits = |key: TopicIdPartition, checker: &CopyChecker| {
-            let (_, leader) = self.serving_leader(key)?;
-            let (end, stable) =
-                leader.inspect(key, |replica| (replica.log_end_offset(), replica.last_stable_offset()))?;
-            let is_read_only = self.newest_image.topic_by_id(key.topic)?.is_mirrored() && source.is_at_rest();
-            let source_end = source.logs[&checker.source_key].end;
-            Some(is_read_only && (source_end + 1 == end || (checker.is_mixed && source_end == end && stable < end)))
+            let (leader, _) =
+                self.serving_leader(key).filter(|_| source.disturbances[&checker.source_key].has_lost_records)?;
+            let log = self.local_log(leader, key).filter(|log| log.end == source.logs[&checker.source_key].end)?;
+            Some(self.newest_image.topic_by_id(key.topic)?.is_mirrored() && checker.awaits_lost_marker(&log, &source))
         };
-        let waiting = self.mirror.checkers.iter().filter(|(key, checker)| {
-            source.disturbances[&checker.source_key].has_lost_records && waits(**key, checker) == Some(true)
-        });
+        let waiting = self
+            .mirror
+            .checkers
+            .iter()
+            .filter(|(key, checker)| source.is_at_rest() && waits(**key, checker) == Some(true));
         waiting.map(|(key, _)| self.topic_name(*key).to_owned()).collect()
     }
 
@@ -128,21 +125,11 @@ impl World {
                 state => return Err(format!("{topic} is {state:?}")),
             }
         }
-        let source_offsets = self.mirror.source().lock().offsets.clone();
-        // A coordinator that has lost offsets gets them again only with their next change.
-        let is_copied = !stopped.iter().any(|topic| topic == MirrorProfile::INPUT) && self.waiting_topics().is_empty();
-        if is_copied && self.can_have_all_offsets() && self.mirror.offsets != source_offsets {
-            return Err(format!("the group has the offsets {:?} instead of {source_offsets:?}", self.mirror.offsets));
+        if !stopped.iter().any(|topic| topic == MirrorProfile::INPUT) && self.waiting_topics().is_empty() {
+            self.check_final_offsets()?;
         }
         self.sim.tally.note(Happening::MirrorCaughtUp);
         Ok(())
-    }
-
-    fn can_have_all_offsets(&self) -> bool {
-        let source = self.mirror.source();
-        let source = source.lock();
-        !source.keys_of(MirrorProfile::INPUT).iter().any(|key| source.disturbances[key].has_lost_records)
-            && !self.partitions_of(&[OFFSETS_TOPIC]).into_iter().any(|key| self.may_lack_records(key))
     }
 
     /// After the end of a mirror, nothing brings back the records that this cluster has lost.
@@ -202,15 +189,8 @@ impl World {
             let outcome = self.check_topic_complete(topic, true);
             outcome.map_err(|reason| Violation::new(ViolationKind::PromotionLostRecords, reason))?;
         }
-        // Kafka does not reveal that a transaction has the first offset of a partition, so a promotion cannot wait for it.
-        let known = self.mirror.intentions.ending.clone().unwrap_or_default();
-        let select = |offsets: &BTreeMap<_, _>| {
-            known.iter().map(|partition| offsets.get(partition).copied()).collect::<Vec<_>>()
-        };
-        let (here, there) = (select(&self.mirror.offsets), select(&source.lock().offsets));
-        if is_promoted(MirrorProfile::INPUT) && self.can_have_all_offsets() && here != there {
-            let reason = format!("after the promotion, the group has the offsets {here:?} instead of {there:?}");
-            return Err(Violation::new(ViolationKind::PromotionLostOffsets, reason));
+        if is_promoted(MirrorProfile::INPUT) {
+            self.check_final_offsets().map_err(|reason| Violation::new(ViolationKind::PromotionLostOffsets, reason))?;
         }
         Ok(())
     }
@@ -231,11 +211,6 @@ impl World {
                     Violation::new(ViolationKind::CommittedRecordLost, format!("the log ends before {lost:x?}"));
                 self.sim.check(Err(self.with_partition(key, violation)));
             }
-            self.sim.tally.note(if checker.is_mixed {
-                Happening::MixedHistoriesExcused
-            } else {
-                Happening::SingleHistoryCopied
-            });
             let log_start = self.serving_leader(key).and_then(|(_, leader)| leader.log_start(key));
             self.sim.tally.add(Happening::LogStartFollowed, (log_start > Some(0)).into());
         }

@@ -2,7 +2,8 @@
 //! Destroys a cluster while it mirrors, and restores it from its backup. The restored mirror has to check its topics again, and
 //! then either continues them or reports that they differ.
 //!
-//! The mirror's checkers replace those of backups, which assume that only clients write and delete records.
+//! The checkers of backups examine each upload, cut and deletion, and the restored moment. They assume that a restored log does not
+//! change and has no open transaction, so the mirror's checkers read the restored records instead.
 
 use crate::Happening;
 use crate::cluster::oracle::mirror::CopyChecker;
@@ -24,9 +25,9 @@ impl World {
         self.mirror.checked.clear();
         self.mirror.offsets.clear();
         self.mirror.checkers.values_mut().for_each(CopyChecker::restore);
-        self.clients[1] = Client::Mirror(Box::new(MirrorClient::new(1, self.sim.random.number())));
+        self.clients[1] = Client::Mirror(Box::new(MirrorClient::new(1, &mirror, self.sim.random.number())));
         self.sim.schedule(STEP_MS - self.sim.now % STEP_MS, Event::WatchMirror);
-        let outcome = self.await_restore();
+        let outcome = self.await_restore().and_then(|()| self.check_restored_ends());
         self.sim.check(outcome);
         self.sim.tally.note(Happening::MirrorRestored);
         self.mirror.is_restoring = false;
