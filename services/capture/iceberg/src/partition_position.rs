@@ -65,6 +65,8 @@ pub struct EpochRange {
     pub end: i64,
     /// None of them has a later timestamp.
     pub latest_ms: i64,
+    /// The last record that was read in this epoch. It is behind `end` if the log has lost it.
+    pub last: Fingerprint,
 }
 
 impl EpochRange {
@@ -100,6 +102,7 @@ impl LostRecords {
     fn add(&mut self, mut range: EpochRange) {
         for earlier in self.epochs.extract_if(.., |earlier| earlier.begins_with(range.epoch, range.first)) {
             (range.end, range.latest_ms) = (range.end.max(earlier.end), range.latest_ms.max(earlier.latest_ms));
+            range.last = if earlier.last.offset > range.last.offset { earlier.last } else { range.last };
         }
         self.epochs.push(range);
     }
@@ -130,6 +133,9 @@ pub enum Recognition {
     New,
     /// The log had lost it, and contains it again.
     Returned,
+    /// It has returned if the log also contains this last record of its lost epoch. The epoch's first record does not prove
+    /// that, since a producer may have sent it again after a restore, followed by other records.
+    ReturnedIfPresent(Fingerprint),
     /// It may have returned, or may only have the epoch and the offset of a lost record.
     Uncertain,
 }
@@ -146,8 +152,11 @@ impl PartitionPosition {
         let is_forgotten = |(highest_epoch, end)| epoch <= highest_epoch && fingerprint.offset < end;
         let mut is_uncertain = self.lost.forgotten.is_some_and(is_forgotten);
         for lost in self.lost.epochs.iter().filter(|lost| lost.may_contain(record)) {
-            if fingerprint == lost.first || self.epochs.last().is_some_and(|own| own.begins_with(epoch, lost.first)) {
+            if fingerprint == lost.first {
                 return Recognition::Returned;
+            }
+            if self.epochs.last().is_some_and(|own| own.begins_with(epoch, lost.first)) {
+                return Recognition::ReturnedIfPresent(lost.last);
             }
             is_uncertain |= fingerprint.offset > lost.first.offset;
         }
@@ -166,10 +175,12 @@ impl PartitionPosition {
         let begins_lost = self.lost.epochs.iter().any(|lost| lost.begins_with(epoch, fingerprint));
         let is_continued =
             |newest: &&mut EpochRange| newest.epoch == epoch && (!begins_lost || newest.first == fingerprint);
-        let end = self.next_offset;
+        let (end, last) = (self.next_offset, fingerprint);
         match self.epochs.last_mut().filter(is_continued) {
-            Some(newest) => (newest.end, newest.latest_ms) = (end, newest.latest_ms.max(timestamp_ms)),
-            None => self.epochs.push(EpochRange { epoch, first: fingerprint, end, latest_ms: timestamp_ms }),
+            Some(newest) => {
+                *newest = EpochRange { end, latest_ms: newest.latest_ms.max(timestamp_ms), last, ..*newest }
+            }
+            None => self.epochs.push(EpochRange { epoch, first: fingerprint, end, latest_ms: timestamp_ms, last }),
         }
     }
 
@@ -231,7 +242,7 @@ impl PartitionPosition {
 /// Each snapshot repeats all partitions, so they are stored without the names of their fields.
 type Compact =
     (i64, Option<i32>, Option<Fingerprint>, Vec<EpochRange>, Option<i64>, u32, Vec<Fingerprint>, Option<LostRecords>);
-type CompactRange = (i32, Fingerprint, i64, i64);
+type CompactRange = (i32, Fingerprint, i64, i64, Fingerprint);
 
 impl From<Compact> for PartitionPosition {
     fn from((next_offset, leader_epoch, last_record, epochs, start, divergences, samples, lost): Compact) -> Self {
@@ -248,14 +259,14 @@ impl From<PartitionPosition> for Compact {
 }
 
 impl From<CompactRange> for EpochRange {
-    fn from((epoch, first, end, latest_ms): CompactRange) -> Self {
-        Self { epoch, first, end, latest_ms }
+    fn from((epoch, first, end, latest_ms, last): CompactRange) -> Self {
+        Self { epoch, first, end, latest_ms, last }
     }
 }
 
 impl From<EpochRange> for CompactRange {
     fn from(range: EpochRange) -> Self {
-        (range.epoch, range.first, range.end, range.latest_ms)
+        (range.epoch, range.first, range.end, range.latest_ms, range.last)
     }
 }
 

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 use std::time::Duration;
 
-use odradek_capture_iceberg::{Error, PartitionPosition};
+use odradek_capture_iceberg::{Error, Fingerprint, PartitionPosition};
 use odradek_model::Offset;
 
 use super::scanning::Stage;
@@ -14,7 +14,7 @@ use crate::divergence::{Located, is_same_log, locate};
 use crate::errors::stopped;
 use crate::options::TableOptions;
 use crate::planted::PlantedBug;
-use crate::probe::{Probe, bounds};
+use crate::probe::{Comparison, Probe, bounds};
 
 /// After this long, the remaining partitions wait for the next round, so that the other partitions are read and committed meanwhile.
 const ROUND_DURATION: Duration = Duration::from_secs(1);
@@ -26,6 +26,8 @@ pub(super) enum Doubt {
     Diverged,
     /// The next record may be a lost one that the table already contains.
     MayHaveReturned,
+    /// The table already contains the next record if the log has this last record of a lost epoch.
+    ReturnedIfPresent(Fingerprint),
     /// The leader accepts the position, but may have been restored from an older copy since the last check.
     NewConnection {
         is_idle: bool,
@@ -86,6 +88,8 @@ impl Session<'_> {
     /// Returns whether the position has been confirmed. Otherwise the next fetch comes after a pause, since the leader may
     /// reject the new position too.
     async fn resolve(&mut self, doubt: Doubt, partition: i32) -> Result<bool, Error> {
+        // After a new connection or a divergence, an earlier comparison may have read another log.
+        self.returned.remove(&partition);
         let (position, planted) = (&self.position.partitions[&partition], self.context.planted);
         let probe = &mut Probe { ports: &mut self.context.ports, topic_id: self.position.topic_id, partition };
         if let Doubt::NewConnection { connection, .. } = doubt
@@ -96,8 +100,16 @@ impl Session<'_> {
             self.decoder.forget_schemas();
             return Ok(true);
         }
-        let located =
-            if doubt == Doubt::MayHaveReturned { Located::Unknown } else { locate(probe, position, planted).await? };
+        let located = match doubt {
+            Doubt::ReturnedIfPresent(last) if matches!(probe.compare(last).await?, Comparison::Same(_)) => {
+                self.returned.insert(partition, last);
+                return Ok(true);
+            }
+            Doubt::ReturnedIfPresent(_) | Doubt::MayHaveReturned => Located::Unknown,
+            Doubt::OutOfRange | Doubt::Diverged | Doubt::NewConnection { .. } => {
+                locate(probe, position, planted).await?
+            }
+        };
         // The user names the first record that the table lacks, so any earlier row may come from the lost log.
         let (first_lost, mut located) = match located {
             Located::At(located) => (located.next_offset, located),

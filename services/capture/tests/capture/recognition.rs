@@ -31,8 +31,9 @@ fn sorted<const N: usize>(ranges: [Range<i64>; N]) -> Vec<i64> {
 
 #[tokio::test(start_paused = true)]
 async fn lost_records_that_return_get_no_second_row() {
-    // All of them return with two that were never read, or only a part. The other leader may have written nothing.
-    for (kind, returned, other) in [(KINDS[0], 10, 2), (KINDS[1], 10, 0), (KINDS[0], 6, 0), (KINDS[1], 3, 9)] {
+    // All of them return with two that were never read, or only the first epoch and the second one's first record.
+    // The other leader may have written nothing.
+    for (kind, returned, other) in [(KINDS[0], 10, 2), (KINDS[1], 10, 0), (KINDS[0], 5, 0), (KINDS[1], 4, 9)] {
         let world = World::new(kind);
         produce(&world, 0, 4, "a", 0);
         produce(&world, 1, 4, "a", 0);
@@ -52,6 +53,40 @@ async fn lost_records_that_return_get_no_second_row() {
         let (returned, other) = (returned as i64, other as i64);
         let expected = sorted([0..returned.max(8), 2..2 + other, returned..returned + 1]);
         assert_eq!((world.offsets(0).await, writer.status().state), (expected, State::Running), "{returned}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_lost_first_record_that_is_sent_again_does_not_hide_the_records_behind_it() {
+    // The offset of the last lost record has another record, or none. The lost records may have returned once before.
+    for (count, has_returned) in [(4, false), (2, false), (4, true), (2, true)] {
+        let mut world = World::new(KINDS[0]);
+        produce(&world, 0, 1, "a", 0);
+        produce(&world, 1, 4, "a", 0);
+        let writer = world.start();
+        settle().await;
+        let original = entries(&world);
+        if has_returned {
+            for kept in [1, 5] {
+                replace_log(&world, &original[..kept], 1);
+                settle().await;
+            }
+        }
+        replace_log(&world, &original[..1], 1);
+        settle().await;
+        produce(&world, 1, 1, "a", 0);
+        produce(&world, 1, count, "b", 0);
+        settle().await;
+        assert_eq!((writer.status().state, world.offsets(0).await), (State::Stopped, Vec::from_iter(0..5)), "{count}");
+        let reason = writer.status().reason.unwrap();
+        assert!(reason.contains("--resume=orders:0:2=OFFSET"), "{reason}");
+        drop(writer);
+
+        world.options.resumes = vec![Resume { partition: 0, from: 2, to: 2 }];
+        let writer = world.start();
+        settle().await;
+        let expected = sorted([0..5, 2..2 + count as i64]);
+        assert_eq!((writer.status().state, world.offsets(0).await), (State::Running, expected), "{count}");
     }
 }
 
