@@ -197,12 +197,18 @@ impl Source {
     }
 
     /// The producers return before the mirror does, and write other records under the same offsets and leader epochs.
+    ///
+    /// Brokers that start again continue with the epoch after the restored one. Only a topic that may be compacted needs that for its
+    /// proof (docs/protocol/mirrors.md, "Limits"), so the others even keep the restored epoch.
     fn restore(&mut self) {
-        let Some((logs, offsets)) = self.volumes.take() else { return };
+        let Some((mut logs, offsets)) = self.volumes.take() else { return };
         self.trace(|| "is restored from a copy of its volumes".to_owned());
         self.tally.note(Happening::SourceRestored);
-        for (key, log) in &logs {
+        for (key, log) in &mut logs {
             self.note_loss(*key, self.logs[key].last, log.last);
+            if [MirrorProfile::TABLE, MirrorProfile::EVENTS].contains(&log.topic) {
+                log.elect(log.leader);
+            }
         }
         self.cut_off = None;
         self.logs.extend(logs);

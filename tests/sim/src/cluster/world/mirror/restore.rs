@@ -10,6 +10,7 @@ use crate::cluster::oracle::mirror::CopyChecker;
 use crate::cluster::profile::{BackupProfile, MirrorProfile};
 use crate::cluster::source::STEP_MS;
 use crate::cluster::workload::{Client, MirrorClient};
+use crate::cluster::world::connections::Connections;
 use crate::cluster::world::{Event, World};
 
 /// The source's producers go on for this time after the restore.
@@ -25,6 +26,8 @@ impl World {
         self.mirror.checked.clear();
         self.mirror.offsets.clear();
         self.mirror.checkers.values_mut().for_each(CopyChecker::restore);
+        // The new client counts its calls from the start, and must not release the old one's unread batches.
+        self.connections = Connections::default();
         self.clients[1] = Client::Mirror(Box::new(MirrorClient::new(1, &mirror, self.sim.random.number())));
         self.sim.schedule(STEP_MS - self.sim.now % STEP_MS, Event::WatchMirror);
         let outcome = self.await_restore().and_then(|()| self.check_restored_ends());
