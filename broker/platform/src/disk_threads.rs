@@ -6,13 +6,19 @@
 //!
 //! An append usually takes a few microseconds, which is less than it costs to hand the work to another thread. The
 //! threads that serve sockets therefore append directly, unless the disk is slow or too many of them are already
-//! appending. See docs/decisions/0008-appends-run-without-the-lock.md.
-use std::sync::atomic::{AtomicI64, AtomicUsize, Ordering};
+//! appending. A watchdog keeps the sockets served if such an append blocks. See
+//! docs/decisions/0008-appends-run-without-the-lock.md.
+mod watchdog;
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::Duration;
 
 use odradek_model::MonotonicTime;
-use tokio::runtime::{Handle, Id};
+use tokio::runtime::Handle;
 
+pub use self::watchdog::InPlaceAppend;
+use self::watchdog::Watchdog;
 use crate::clock::Clock;
 use crate::simulation::WorkKind;
 use crate::threads::{RunningWork, ThreadPool};
@@ -36,12 +42,7 @@ const NOT_SLOW: i64 = i64::MIN;
 pub struct DiskThreads {
     appends: ThreadPool,
     fsyncs: ThreadPool,
-    /// Number of threads that serve sockets and append at the moment: of other runtimes, and of `runtime`. Clients and
-    /// brokers have a runtime each, with as many threads.
-    appending: [AtomicUsize; 2],
-    runtime: Id,
-    /// Limit of `appending`: one thread always serves, unless there is only one.
-    appending_max: usize,
+    watchdog: Arc<Watchdog>,
     /// When the last slow append ended, a [`MonotonicTime`].
     last_slow: AtomicI64,
 }
@@ -52,9 +53,7 @@ impl DiskThreads {
         Self {
             appends: ThreadPool::new("append", THREADS),
             fsyncs: ThreadPool::new("fsync", THREADS),
-            appending: Default::default(),
-            runtime: runtime.id(),
-            appending_max: runtime.metrics().num_workers().saturating_sub(1).max(1),
+            watchdog: Arc::new(Watchdog::new(runtime)),
             last_slow: AtomicI64::new(NOT_SLOW),
         }
     }
@@ -78,16 +77,12 @@ impl DiskThreads {
             }
             self.last_slow.compare_exchange(last_slow, NOT_SLOW, Ordering::Relaxed, Ordering::Relaxed).ok()?;
         }
-        let is_own = Handle::try_current().map_or(true, |current| current.id() == self.runtime);
-        let appending = &self.appending[usize::from(is_own)];
-        let before = appending.fetch_add(1, Ordering::Relaxed);
-        let append = InPlaceAppend(appending);
-        (before < self.appending_max).then_some(append)
+        self.watchdog.begin_append()
     }
 
     /// How many threads of a runtime may append at the same time.
     pub fn max_in_place(&self) -> usize {
-        self.appending_max
+        self.watchdog.max_appends
     }
 
     /// Notes how long an append has taken.
@@ -95,15 +90,5 @@ impl DiskThreads {
         if duration > SLOW_APPEND {
             self.last_slow.fetch_max(clock.monotonic().0, Ordering::Relaxed);
         }
-    }
-}
-
-/// An append of a thread that serves sockets.
-#[derive(Debug)]
-pub struct InPlaceAppend<'a>(&'a AtomicUsize);
-
-impl Drop for InPlaceAppend<'_> {
-    fn drop(&mut self) {
-        self.0.fetch_sub(1, Ordering::Relaxed);
     }
 }
