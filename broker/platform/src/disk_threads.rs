@@ -21,7 +21,7 @@ pub use self::watchdog::InPlaceAppend;
 use self::watchdog::Watchdog;
 use crate::clock::Clock;
 use crate::simulation::WorkKind;
-use crate::threads::{RunningWork, ThreadPool};
+use crate::threads::{RunningWork, ThreadPool, finished, start_task};
 
 /// Maximum threads of each kind. Each partition has one append and one fsync at a time; more threads would only queue
 /// at the disk.
@@ -78,6 +78,26 @@ impl DiskThreads {
             self.last_slow.compare_exchange(last_slow, NOT_SLOW, Ordering::Relaxed, Ordering::Relaxed).ok()?;
         }
         self.watchdog.begin_append()
+    }
+
+    /// Runs `appends`, which uses [`Self::append_in_place`], and waits for its end. If the watchdog finds an append running, the
+    /// wait ends at most `timeout` later, while `appends` continues.
+    ///
+    /// `appends` gets a task of its own, so that the caller can continue on another thread. Tokio runs a new task next on the same
+    /// thread, so this needs no system call. A timer that started at once would need one.
+    pub async fn run_in_place(&self, timeout: Duration, appends: impl FnOnce() + Send + 'static) {
+        if !self.watchdog.is_enabled() {
+            return appends();
+        }
+        let overdue = async {
+            self.watchdog.found_append.notified().await;
+            tokio::time::sleep(timeout).await;
+        };
+        tokio::select! {
+            biased;
+            () = finished(start_task(appends)) => {}
+            () = overdue => {}
+        }
     }
 
     /// How many threads of a runtime may append at the same time.

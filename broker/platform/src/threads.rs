@@ -31,6 +31,12 @@ fn start_work<T: Send + 'static, W: FnOnce() -> T + Send + 'static>(
     RunningWork(Worker::Simulator(result))
 }
 
+/// Runs work in a task of the current runtime.
+#[expect(clippy::disallowed_methods, reason = "`finished` passes a panic on to the caller")]
+pub(crate) fn start_task<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> RunningWork<T> {
+    start_work(WorkKind::Other, work, |work| tokio::spawn(async { work() }))
+}
+
 /// Spawns a task whose panic affects nothing else. Tasks that the broker depends on use
 /// [`FatalFailure::spawn`](crate::failure::FatalFailure::spawn).
 #[expect(clippy::disallowed_methods, reason = "the wrapper that all other tasks use")]

@@ -13,6 +13,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use tokio::runtime::Handle;
+use tokio::sync::Notify;
 
 use crate::threads::{ThreadPool, spawn_detached};
 
@@ -56,6 +57,8 @@ pub(super) struct Watchdog {
     thread: Option<ThreadPool>,
     /// [`STOPPED`], [`QUIET`] or [`ACTIVE`].
     state: AtomicU8,
+    /// Notified by each check that finds a running append.
+    pub(super) found_append: Notify,
 }
 
 impl Watchdog {
@@ -67,7 +70,13 @@ impl Watchdog {
             max_appends: workers.saturating_sub(1).max(1),
             thread: (workers > 1).then(|| ThreadPool::new("watchdog", 1)),
             state: AtomicU8::new(STOPPED),
+            found_append: Notify::new(),
         }
+    }
+
+    /// Whether a runtime has another thread that can take over from a blocked one.
+    pub(super) fn is_enabled(&self) -> bool {
+        self.thread.is_some()
     }
 
     /// Counts an append of the calling thread. `None` if its runtime cannot spare the thread.
@@ -106,6 +115,7 @@ impl Watchdog {
                     is_needed = true;
                     // The woken thread runs this task, and then waits for the sockets and timers.
                     spawn_detached(&appends.runtime, async {});
+                    self.found_append.notify_waiters();
                 }
             }
             if !is_needed && self.state.compare_exchange(QUIET, STOPPED, SeqCst, SeqCst).is_ok() {

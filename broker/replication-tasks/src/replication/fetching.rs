@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use odradek_model::{BrokerEpoch, TopicId, TopicIdPartition};
 use odradek_partition::{FetchPlan, FollowerStep, LeaderFetchResponse, LeaderOffsets, OffsetsPlan};
-use odradek_platform::threads::finished;
+use odradek_platform::threads::{RunningWork, finished};
 use odradek_replication::{
     FetchMetadata, FetchSettings, FetcherId, FetcherRequest, FetcherStep, Lane, PartitionFetchOutcome,
     PartitionRequest, ReplicaTask, ResponseLoad, SessionError,
@@ -19,6 +19,7 @@ use odradek_wire::messages::{
     ListOffsetsPartition, ListOffsetsRequest, ListOffsetsTopic, PartitionData, ReplicaState,
 };
 use odradek_wire::{ErrorCode, Records};
+use parking_lot::{Mutex, MutexGuard};
 use tokio::time::{Instant, timeout, timeout_at};
 
 use super::{ReplicaClientError, SharedFetcher, TaskContext, sleep_for, time_until};
@@ -139,6 +140,31 @@ struct ReplicaResponse {
     bytes: usize,
 }
 
+/// How the fetch of one partition has ended.
+type Outcome = (PartitionRequest<FetchPlan>, PartitionFetchOutcome);
+
+/// A response that a disk thread applies, with the size of its records.
+type HandedOver = (PartitionRequest<FetchPlan>, usize, RunningWork<Outcome>);
+
+/// Applies the responses of one fetch. The task that writes in place shares it with the fetcher's task, which takes over if a
+/// write blocks.
+struct ResponseWriter {
+    replicas: Arc<Replicas>,
+    fetcher: Arc<SharedFetcher>,
+    is_in_session: bool,
+    /// Never locked during a write.
+    progress: Mutex<Progress>,
+}
+
+/// Each response of a fetch is in one of these fields.
+struct Progress {
+    remaining: std::vec::IntoIter<ReplicaResponse>,
+    /// The response that is being written in place, with the outcome to report if the fetcher stops waiting for it.
+    in_place: Option<Outcome>,
+    handed_over: Vec<HandedOver>,
+    outcomes: Vec<Outcome>,
+}
+
 impl FetchRound<'_> {
     /// The broker epoch to fetch with (KIP-903); `None` while the metadata has no registration of this broker.
     fn broker_epoch(&self) -> Option<BrokerEpoch> {
@@ -186,7 +212,7 @@ impl FetchRound<'_> {
                 Err(outcome) => outcomes.push((request, outcome)),
             }
         }
-        self.apply(responses, fetch.session != FetchMetadata::NONE, &mut outcomes).await;
+        let outcomes = self.apply(responses, fetch.session != FetchMetadata::NONE, outcomes).await;
         let by_key = outcomes.iter().map(|(request, outcome)| (request.key, *outcome));
         let load = ResponseLoad::new(self.id, &self.settings, by_key);
         let now = self.replicas.clock.monotonic();
@@ -347,47 +373,43 @@ impl FetchRound<'_> {
         &self,
         responses: Vec<ReplicaResponse>,
         is_in_session: bool,
-        outcomes: &mut Vec<(PartitionRequest<FetchPlan>, PartitionFetchOutcome)>,
-    ) {
+        outcomes: Vec<Outcome>,
+    ) -> Vec<Outcome> {
+        if responses.is_empty() {
+            return outcomes;
+        }
         let bytes: usize = responses.iter().map(|response| response.bytes).sum();
         let (threads, turns) = (&self.replicas.disk_threads, &self.context.append_turns);
-        let turn = if bytes > MAX_INLINE_BYTES || responses.is_empty() {
+        let turn = if bytes > MAX_INLINE_BYTES {
             None
         } else if let Ok(turn) = turns.try_acquire() {
             Some(turn)
         } else {
             timeout(TURN_WAIT, turns.acquire()).await.ok().and_then(Result::ok)
         };
-        let mut applying = Vec::new();
-        for response in responses {
-            let (request, bytes) = (response.request, response.bytes);
-            let (may_block, work) = response.start(Arc::downgrade(&self.replicas));
-            // For each partition, so that only one slow write delays the others.
-            if turn.is_some()
-                && !may_block
-                && let Some(_in_place) = threads.append_in_place(&*self.replicas.clock)
-            {
-                outcomes.push(work());
-            } else {
-                let fetcher = Arc::clone(self.fetcher);
-                let deferred = move || {
-                    let (request, outcome) = work();
-                    if is_in_session {
-                        fetcher.lock().complete_deferred(request.key, outcome);
-                    }
-                    (request, outcome)
-                };
-                applying.push((request, bytes, threads.append(deferred)));
-            }
+        let progress = Progress { remaining: responses.into_iter(), in_place: None, handed_over: Vec::new(), outcomes };
+        let writer = Arc::new(ResponseWriter {
+            replicas: Arc::clone(&self.replicas),
+            fetcher: Arc::clone(self.fetcher),
+            is_in_session,
+            progress: Mutex::new(progress),
+        });
+        if turn.is_some() && bytes > 0 {
+            let writer = Arc::clone(&writer);
+            threads.run_in_place(SLOW_WRITE, move || writer.apply_remaining(true)).await;
         }
+        // If a write above has blocked, the disk threads get the partitions behind it.
+        writer.apply_remaining(turn.is_some() && bytes == 0);
         drop(turn);
+        let (mut outcomes, handed_over) = writer.take_results();
         let deadline = Instant::now() + SLOW_WRITE;
-        for (request, bytes, applied) in applying {
+        for (request, bytes, applied) in handed_over {
             // A slow write continues, and then resumes the partition, or reports that it has not applied the response. The
             // other partitions go on.
             let applied = timeout_at(deadline, finished(applied)).await;
             outcomes.push(applied.unwrap_or((request, PartitionFetchOutcome::Applied { bytes })));
         }
+        outcomes
     }
 
     /// Requests both ends of the leader's logs. That takes two requests, as one may not name a partition twice.
@@ -457,12 +479,51 @@ impl FetchRound<'_> {
     }
 }
 
+impl ResponseWriter {
+    /// Applies each remaining response on this thread, or hands it over to a disk thread.
+    fn apply_remaining(&self, may_write_in_place: bool) {
+        let threads = &self.replicas.disk_threads;
+        let mut progress = self.progress.lock();
+        while let Some(response) = progress.remaining.next() {
+            let (request, bytes) = (response.request, response.bytes);
+            let (may_block, work) = response.start(Arc::downgrade(&self.replicas));
+            if may_write_in_place
+                && !may_block
+                && let Some(_in_place) = threads.append_in_place(&*self.replicas.clock)
+            {
+                progress.in_place = Some((request, PartitionFetchOutcome::Applied { bytes }));
+                let (request, outcome) = MutexGuard::unlocked(&mut progress, work);
+                if progress.in_place.take().is_some() {
+                    progress.outcomes.push((request, outcome));
+                } else if self.is_in_session {
+                    self.fetcher.lock().complete_deferred(request.key, outcome);
+                }
+            } else {
+                let (fetcher, is_in_session) = (Arc::clone(&self.fetcher), self.is_in_session);
+                let deferred = move || {
+                    let (request, outcome) = work();
+                    if is_in_session {
+                        fetcher.lock().complete_deferred(request.key, outcome);
+                    }
+                    (request, outcome)
+                };
+                progress.handed_over.push((request, bytes, threads.append(deferred)));
+            }
+        }
+    }
+
+    /// To be called after [`Self::apply_remaining`]. A write that is still running in place counts as applied, like a slow write of
+    /// a disk thread.
+    fn take_results(&self) -> (Vec<Outcome>, Vec<HandedOver>) {
+        let Progress { in_place, handed_over, outcomes, .. } = &mut *self.progress.lock();
+        outcomes.extend(in_place.take());
+        (std::mem::take(outcomes), std::mem::take(handed_over))
+    }
+}
+
 impl ReplicaResponse {
     /// Returns whether applying the response is likely to wait for the disk, and that work.
-    fn start(
-        self,
-        replicas: Weak<Replicas>,
-    ) -> (bool, impl FnOnce() -> (PartitionRequest<FetchPlan>, PartitionFetchOutcome) + Send + 'static) {
+    fn start(self, replicas: Weak<Replicas>) -> (bool, impl FnOnce() -> Outcome + Send + 'static) {
         let Self { replica, request, response, bytes } = self;
         let started = replica.start_fetch_response(&request.plan, response);
         (started.may_block(), move || {
