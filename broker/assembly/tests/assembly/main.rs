@@ -2,6 +2,7 @@
 //! Tests of whole brokers in this process. One binary, since each one links the whole broker.
 #![allow(clippy::disallowed_methods, reason = "a test gets the panic of a task from its handle")]
 mod authentication;
+mod blocked_writes;
 mod cluster;
 mod compaction;
 mod cordoning;
