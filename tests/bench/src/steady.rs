@@ -119,6 +119,11 @@ impl Window {
 impl SteadyProducer {
     /// Starts to write, with `acks=all`.
     pub(crate) fn start(bootstrap: &str, load: SteadyLoad) -> Result<Self> {
+        Self::start_with(bootstrap, load, &[])
+    }
+
+    /// As [`Self::start`], with settings that override [`SETTINGS`].
+    pub(crate) fn start_with(bootstrap: &str, load: SteadyLoad, overrides: &[(&str, &str)]) -> Result<Self> {
         let begun = Instant::now();
         let partitions = load.partitions as usize;
         let deliveries = Deliveries {
@@ -132,8 +137,8 @@ impl SteadyProducer {
         let recorder = Recorder { begun, deliveries: Arc::new(Mutex::new(deliveries)) };
         let mut configuration = load::configuration(bootstrap);
         configuration.set("acks", "all");
-        for (name, value) in SETTINGS {
-            configuration.set(name, value);
+        for (name, value) in SETTINGS.iter().chain(overrides) {
+            configuration.set(*name, *value);
         }
         let producer: Arc<ThreadedProducer<Recorder>> = Arc::new(configuration.create_with_context(recorder.clone())?);
         let stop = Arc::new(AtomicBool::new(false));

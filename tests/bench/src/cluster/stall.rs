@@ -21,6 +21,9 @@ const SLOW_PARTITIONS: i32 = 2 * REPLICAS;
 /// Clients that write to [`SLOW`]. A broker may handle the requests of one connection one after another, so a single
 /// client would delay one write at a time.
 const SLOW_CLIENTS: usize = 2;
+/// An idempotent librdkafka spins while a partition has five requests in flight. Two such clients would saturate two processors,
+/// and the benchmark would measure that instead of the slow writes.
+const SLOW_SETTINGS: [(&str, &str); 2] = [("enable.idempotence", "false"), ("max.in.flight", "5")];
 const SLOW_INTERVAL: Duration = Duration::from_millis(10);
 const OTHERS: &str = "others";
 const PARTITIONS: i32 = 12;
@@ -63,7 +66,7 @@ fn settings(plan: &StallPlan) -> String {
         "stall: strace delays each write to the logs of two partitions that one of three brokers leads by {} ms; latencies \
          of the other partitions that it leads, from {} records of {} bytes a second to {PARTITIONS} partitions with \
          {REPLICAS} replicas, acks=all linger.ms=0; first for {} s while no client writes to the slow partitions, then \
-         for {} s while {SLOW_CLIENTS} do; strace is attached during both",
+         for {} s while {SLOW_CLIENTS} do, without idempotence; strace is attached during both",
         DELAY.as_millis(),
         (1.0 / INTERVAL.as_secs_f64()).round(),
         load::VALUE_BYTES,
@@ -89,7 +92,7 @@ pub(crate) fn measure(plan: &StallPlan) -> Result<(Vec<String>, Vec<Measure>)> {
         measure("99th percentile, two partitions with slow writes", "ms", |run| run.with_stall),
         measure("90th percentile, two partitions with slow writes", "ms", |run| run.with_stall_p90),
         measure("ratio of the 99th percentiles", "×", |run| run.with_stall / run.without_stall)
-            .with_goal(Goal::MedianAtMost(2.0)),
+            .with_goal(Goal::EveryAtMost(2.0)),
     ];
     Ok((settings, measures))
 }
@@ -138,7 +141,9 @@ fn all(plan: &StallPlan, flavor: Flavor, runs: u32) -> Result<Vec<Run>> {
         // The first slow writes count too.
         producer.begin_window();
         let slow_clients = (0..SLOW_CLIENTS)
-            .map(|_| SteadyProducer::start(&bootstrap, steady(SLOW, SLOW_PARTITIONS, SLOW_INTERVAL)))
+            .map(|_| {
+                SteadyProducer::start_with(&bootstrap, steady(SLOW, SLOW_PARTITIONS, SLOW_INTERVAL), &SLOW_SETTINGS)
+            })
             .collect::<Result<Vec<_>>>()?;
         std::thread::sleep(Duration::from_secs(plan.seconds));
         let window = producer.window();
