@@ -89,7 +89,7 @@ impl SaslSession {
 
     /// Whether the client has proved its identity once.
     pub fn is_authenticated(&self) -> bool {
-        self.is_authenticated.load(Ordering::Relaxed)
+        self.is_authenticated.load(Ordering::Acquire)
     }
 
     /// The current state.
@@ -103,6 +103,7 @@ impl SaslSession {
         let until = lifetime.and_then(|lifetime| now.checked_add(lifetime));
         let reauthenticated_at = self.is_authenticated().then_some(now);
         *self.state() = SaslState::Authenticated { mechanism, reauthenticated_at, until };
-        self.is_authenticated.store(true, Ordering::Relaxed);
+        // The list of clients reads this flag on another thread, and must then find the connection's principal and token.
+        self.is_authenticated.store(true, Ordering::Release);
     }
 }
