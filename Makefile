@@ -309,26 +309,33 @@ bench-coordinator: setup-base ## The last part of `make bench`: a large assignme
 
 ##@ Images and releases
 
+# "amd64 arm64" builds images and releases for both, with an index. The default is the architecture of this machine.
+ARCHITECTURES ?=
+SETUP_ARCHITECTURES = $(if $(filter arm64,$(ARCHITECTURES)),setup-arm64)
+FOR_EACH_ARCHITECTURE = for architecture in $(or $(ARCHITECTURES),'')
+
 .PHONY: image-programs
-image-programs: setup-base
-	$(BUILD) build_dist $(sort $(IMAGES:-dev=))
+image-programs: setup-base $(SETUP_ARCHITECTURES)
+	$(BUILD) . tools/setup/cache.sh && . tools/setup/architecture.sh && $(FOR_EACH_ARCHITECTURE); do \
+		use_architecture "$$architecture"; build_dist $(sort $(IMAGES:-dev=)); \
+	done
 
 .PHONY: images
-images: setup-images image-programs ## Builds the container images and prints their sizes.
-	tools/release/images $(IMAGES)
+images: setup-images image-programs ## Builds the container images and prints their sizes; ARCHITECTURES="amd64 arm64".
+	ODRADEK_ARCHITECTURES="$(ARCHITECTURES)" tools/release/images $(IMAGES)
 
 .PHONY: dist
 dist: image-programs ## Lays out the root folders that the images are copied from.
-	tools/release/dist $(IMAGES)
+	$(FOR_EACH_ARCHITECTURE); do ODRADEK_ARCHITECTURE=$$architecture tools/release/dist $(IMAGES); done
 
 # The folder of a release, and the registry with the path below which its images and charts will be published.
 RELEASE ?= $(CARGO_TARGET_DIR)/release-files
 REGISTRY ?= localhost
 
 .PHONY: release
-release: setup-release ## Writes all files of a release to one folder, reproducibly; REGISTRY=host/path, RELEASE=folder (docs/design/releasing.md).
-	$(if $(PROGRAMS),,tools/release/programs)
-	tools/release/files "$(or $(PROGRAMS),$(CARGO_TARGET_DIR)/reproducible/dist)" "$(REGISTRY)" "$(RELEASE)"
+release: setup-release $(SETUP_ARCHITECTURES) ## Writes all files of a release to one folder, reproducibly; REGISTRY=host/path, RELEASE=folder, ARCHITECTURES="amd64 arm64" (docs/design/releasing.md).
+	$(if $(PROGRAMS),,$(FOR_EACH_ARCHITECTURE); do ODRADEK_ARCHITECTURE=$$architecture tools/release/programs; done)
+	ODRADEK_ARCHITECTURES="$(ARCHITECTURES)" tools/release/files "$(or $(PROGRAMS),$(CARGO_TARGET_DIR)/reproducible/dist)" "$(REGISTRY)" "$(RELEASE)"
 
 .PHONY: check-release
 check-release: setup-release ## Checks the folder of `make release`: paths, a bare Debian, a container, Kubernetes, a second build; ARGS=name, or --help.
@@ -381,7 +388,7 @@ help:
 help-all: ## Also lists the simulations, long checks, benchmarks, images and releases.
 	@awk -v all=1 -f tools/docs/help.awk Makefile
 
-.PHONY: setup-base setup-minio setup-test-all setup-clients setup-ecosystem setup-registry setup-rest-proxy setup-tables setup-streams setup-frameworks setup-console setup-keycloak setup-bench setup-images setup-release setup-e2e setup-lint
+.PHONY: setup-base setup-minio setup-test-all setup-clients setup-ecosystem setup-registry setup-rest-proxy setup-tables setup-streams setup-frameworks setup-console setup-keycloak setup-bench setup-images setup-release setup-arm64 setup-e2e setup-lint
 setup-base:
 	@tools/setup/install base
 setup-minio:
@@ -412,6 +419,8 @@ setup-images:
 	@tools/setup/install base images
 setup-release:
 	@tools/setup/install base release
+setup-arm64:
+	@tools/setup/install base arm64
 setup-e2e:
 	@tools/setup/install base clients images kubernetes
 setup-lint:

@@ -5,6 +5,8 @@
 usage: tools/release/components.py licences PROGRAM         the licence texts of the crates in a program
        tools/release/components.py debian-licences ROOT     those of the packages in the root folder of an image
        tools/release/components.py sbom ROOTS REGISTRY      the SBOM in CycloneDX 1.5; ROOTS has the root folders
+
+For a cross build, CARGO_BUILD_TARGET is Rust's target, and ODRADEK_SYSTEM is the directory of `tools/setup/tool debian-arm64`.
 """
 
 import functools
@@ -21,6 +23,7 @@ from pathlib import Path
 from urllib.parse import quote
 
 ROOT = Path(__file__).resolve().parents[2]
+SYSTEM = Path(os.environ.get("ODRADEK_SYSTEM") or "/").resolve()
 PROGRAMS = ("odradek", "odradek-broker", "odradek-operator")
 # Each image with its program.
 IMAGES = {program: program for program in PROGRAMS} | {"odradek-dev": "odradek"}
@@ -43,14 +46,14 @@ def output(*command):
 
 
 @functools.cache
-def host():
-    return output("rustc", "--print", "host-tuple").strip()
+def target():
+    return os.environ.get("CARGO_BUILD_TARGET") or output("rustc", "--print", "host-tuple").strip()
 
 
 @functools.cache
 def manifests():
     """Maps each crate to what its Cargo.toml says."""
-    metadata = json.loads(output("cargo", "metadata", "--format-version=1", "--filter-platform", host(), *CARGO_OPTIONS))
+    metadata = json.loads(output("cargo", "metadata", "--format-version=1", "--filter-platform", target(), *CARGO_OPTIONS))
     return {(package["name"], package["version"]): package for package in metadata["packages"]}
 
 
@@ -58,7 +61,7 @@ def manifests():
 def dependencies():
     """Maps each linked crate to its direct dependencies. Macros and the dependencies of build scripts are not linked."""
     selection = [f"--package={program}" for program in PROGRAMS]
-    options = ["--edges=normal,no-proc-macro", "--prefix=depth", "--color=never", "--target", host()]
+    options = ["--edges=normal,no-proc-macro", "--prefix=depth", "--color=never", "--target", target()]
     graph, parents = {}, []
     for line in filter(None, output("cargo", "tree", *options, *selection, *CARGO_OPTIONS).splitlines()):
         depth, name, version = re.match(r"(\d+)(\S+) v(\S+)", line).groups()
@@ -117,19 +120,23 @@ def licences(program):
 # === packages of Debian ===
 
 
+def dpkg_query(*arguments):
+    return output("dpkg-query", f"--admindir={SYSTEM / 'var/lib/dpkg'}", *arguments)
+
+
 def debian_packages(image_root):
     """Returns the names of the packages that have files in the root folder of an image."""
-    libraries = [Path("/", path.relative_to(image_root)) for path in Path(image_root).rglob("*.so*")]
+    libraries = [(SYSTEM / path.relative_to(image_root)).resolve() for path in Path(image_root).rglob("*.so*")]
     # A package lists a library below /lib or below /usr/lib.
-    patterns = [f"*{str(library.resolve()).removeprefix('/usr')}" for library in libraries]
+    patterns = [f"*/{str(library.relative_to(SYSTEM)).removeprefix('usr/')}" for library in libraries]
     # The shell and the tools of odradek-dev. Its link /bin/sh is not that of Debian.
     patterns += [f"*/bin/{path.name}" for path in Path(image_root).glob("bin/*") if not path.is_symlink()]
-    owners = {line.split(":")[0] for line in output("dpkg-query", "--search", *patterns).splitlines()}
+    owners = {line.split(":")[0] for line in dpkg_query("--search", *patterns).splitlines()}
     return sorted(owners.union(DATA_PACKAGES))
 
 
 def debian_licences(image_root):
-    texts = {name: Path("/usr/share/doc", name, "copyright").read_text("utf-8") for name in debian_packages(image_root)}
+    texts = {name: Path(SYSTEM, "usr/share/doc", name, "copyright").read_text("utf-8") for name in debian_packages(image_root)}
     referenced = re.findall(r"/usr/share/common-licenses/[\w.-]*\w", "".join(texts.values()))
     texts |= {path: Path(path).read_text("utf-8") for path in sorted(referenced) if Path(path).is_file()}
     print("The image contains unchanged files of these packages of Debian. The SBOM has their versions.\n")
@@ -161,7 +168,7 @@ def crate_component(crate, checksum):
 
 def debian_component(name):
     fields = "${Version} ${Architecture} ${source:Package}\n"
-    version, architecture, source = output("dpkg-query", "--show", f"--showformat={fields}", name).split()[:3]
+    version, architecture, source = dpkg_query("--show", f"--showformat={fields}", name).split()[:3]
     system = platform.freedesktop_os_release()
     qualifiers = f"arch={architecture}&distro={system['ID']}-{system['VERSION_ID']}&upstream={source}"
     purl = f"pkg:deb/{system['ID']}/{name}@{quote(version, safe=':')}?{qualifiers}"

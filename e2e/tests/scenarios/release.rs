@@ -90,7 +90,8 @@ async fn push_and_pull_images(cluster: &Cluster, release: &Path, folder: &Path, 
         let (archive, image) = line.split_once(' ').with_context(|| format!("images.txt has the line {line:?}"))?;
         let (host, name) = image.split_at(image.find('/').with_context(|| format!("{image} has no registry"))?);
         let mut push = Command::new(tools::system("skopeo")?);
-        push.args(["copy", "--dest-tls-verify=false", &format!("docker-archive:{archive}")]);
+        let format = if archive.ends_with(".index.tar") { "oci-archive" } else { "docker-archive" };
+        push.args(["copy", "--all", "--dest-tls-verify=false", &format!("{format}:{archive}")]);
         push.arg(format!("docker://{address}{name}")).current_dir(release);
         output(push, PUSH_TIMEOUT).await?;
         std::fs::create_dir_all(hosts.join(host))?;

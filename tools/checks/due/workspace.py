@@ -18,7 +18,9 @@ HASH_LENGTH = 10
 LIST_FILES = ("-c", "core.quotePath=true", "ls-tree", "-r", "--full-tree")
 # These variables would change what a check runs, or lead it to the user's own programs, repository or cluster.
 REMOVED_PREFIXES = ("ODRADEK_", "E2E_", "MAKE", "GIT_DIR", "GIT_WORK_TREE", "GIT_INDEX_FILE")
-REMOVED_VARIABLES = {"MFLAGS", "ARGS", "MINUTES", "SEEDS", "FROM", "FUZZ_SECONDS", "KEEP", "RELEASE", "REGISTRY", "PROGRAMS", "OTHER"}
+REMOVED_VARIABLES = {
+    "MFLAGS", "ARGS", "MINUTES", "SEEDS", "FROM", "FUZZ_SECONDS", "KEEP", "RELEASE", "REGISTRY", "PROGRAMS", "OTHER", "ARCHITECTURES",
+}
 # These only describe the machine.
 KEPT_VARIABLES = {"ODRADEK_CACHE", "ODRADEK_CHROMIUM", "ODRADEK_KIND_NODE_IMAGE", "ODRADEK_THREADS"}
 
