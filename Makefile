@@ -240,6 +240,10 @@ check-exactly-once-frameworks: setup-frameworks ## Transactions of Apache Flink,
 check-upgrade: setup-clients ## Upgrades three brokers of an earlier version under load, with transactions, groups, queues and a bucket; FROM=commit.
 	tools/checks/upgrade $(FROM)
 
+.PHONY: check-arm64
+check-arm64: setup-clients setup-arm64 ## Brokers for arm64, under QEMU, and for amd64 form a cluster, with kills, each codec and TLS; then they exchange data directories.
+	tools/checks/arm64
+
 ##@ Other checks, and benchmarks
 
 .PHONY: check-volumes

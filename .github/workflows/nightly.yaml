@@ -41,6 +41,7 @@ jobs:
         with:
           packages: >-
             conntrack containernetworking-plugins
+            ${{ matrix.target == 'check-arm64' && 'gcc-aarch64-linux-gnu libc6-dev-arm64-cross qemu-user' || '' }}
             ${{ matrix.target == 'check-ecosystem' && 'mariadb-server' || '' }}
             ${{ matrix.target == 'check-release' && 'debootstrap docker-registry skopeo' || '' }}
       # The table is not committed here, so the number of the run provides the fresh seeds.

@@ -19,6 +19,11 @@ build_programs() {
   tools/checks/cargo build --locked --workspace --features odradek/capture --test tree "${@/#/--bin=}"
 }
 
+# build_broker: debug/odradek-broker with the features of a release, for a cross build, which shares nothing with the tests.
+build_broker() {
+  tools/checks/cargo build --locked -p odradek-broker
+}
+
 # run_tests ARGUMENT...: `cargo test`, which by itself would succeed if a misspelt or outdated filter selects no test.
 run_tests() {
   local tests list=(-- --list)

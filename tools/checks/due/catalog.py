@@ -186,6 +186,8 @@ def kafka_suite(area, minutes, initials=""):
 
 WITH_CLIENTS = [
     Check("check-failover", f"{SCHEDULE} make check-failover", 8, seeds=SCHEDULE_SEED, **CLIENTS),
+    Check("check-arm64", "make check-arm64", 3, days=14,
+          setup="make setup-clients setup-arm64", build=debug_build("clients") + " && tools/checks/arm64 --build"),
     Check("check-exactly-once", f"{SCHEDULE} make check-exactly-once", 20, seeds=SCHEDULE_SEED,
           setup="make setup-streams", build=debug_build("clients"), needs=GO),
     Check("check-exactly-once-frameworks", "make check-exactly-once-frameworks", 10, days=14,

@@ -2,6 +2,7 @@
 //! Tests with unchanged clients. Each test starts its own brokers.
 
 mod admin;
+mod arm64;
 mod authorization;
 mod broker_settings;
 mod compaction;
