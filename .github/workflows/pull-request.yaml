@@ -30,3 +30,11 @@ jobs:
         with:
           name: e2e-failures
           path: target/e2e-failures
+  # Only a real processor shows the effects of its weaker memory ordering.
+  arm64:
+    runs-on: ubuntu-24.04-arm
+    timeout-minutes: 90
+    steps:
+      - uses: actions/checkout@v5
+      - run: rustup toolchain install
+      - run: sudo --preserve-env env "PATH=$PATH" make test

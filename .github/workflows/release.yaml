@@ -11,7 +11,7 @@ permissions:
 jobs:
   release:
     runs-on: ubuntu-24.04
-    timeout-minutes: 240
+    timeout-minutes: 360
     # The programs need the glibc that they are built with, so this is the oldest supported system. The checks start containers.
     container:
       image: rust:1.100-bookworm
@@ -38,8 +38,23 @@ jobs:
           uv python install
           dirname "$(uv python find)" >>"$GITHUB_PATH"
       - run: git config --global --add safe.directory "$PWD"
-      - run: make release check-release RELEASE="$PWD/target/release-files"
+      - run: make release check-release RELEASE="$PWD/target/release-files" ARCHITECTURES="amd64 arm64"
       - uses: actions/upload-artifact@v5
         with:
           name: odradek-${{ github.ref_name }}
           path: target/release-files
+  # Runs the cross-compiled programs and images on a real processor.
+  arm64:
+    needs: release
+    runs-on: ubuntu-24.04-arm
+    timeout-minutes: 30
+    container:
+      image: rust:1.100-bookworm
+      options: --privileged
+    steps:
+      - uses: actions/checkout@v5
+      - uses: actions/download-artifact@v6
+        with:
+          name: odradek-${{ github.ref_name }}
+          path: target/release-files
+      - run: make check-release RELEASE="$PWD/target/release-files" ARGS="debian container dev-image"
