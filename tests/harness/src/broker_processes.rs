@@ -122,7 +122,17 @@ impl BrokerProcesses {
     }
 
     /// As [`BrokerProcesses::start_local`], with `count` brokers. A single one has no Lease.
-    pub fn start_local_brokers(flavor: Flavor, count: usize, mut options: ClusterOptions) -> Result<Self> {
+    pub fn start_local_brokers(flavor: Flavor, count: usize, options: ClusterOptions) -> Result<Self> {
+        let mut brokers = Self::configure_local(flavor, count, options)?;
+        for id in brokers.ids() {
+            brokers.start(id)?;
+        }
+        brokers.wait_until_ready()?;
+        Ok(brokers)
+    }
+
+    /// As [`BrokerProcesses::start_local_brokers`], but starts no broker, so that the caller can change their configuration.
+    pub fn configure_local(flavor: Flavor, count: usize, mut options: ClusterOptions) -> Result<Self> {
         let test_folder = TestFolder::create()?;
         if count > 1 {
             options.coordination = json!({"local": {"leaseFile": test_folder.path().join(LEASE_FILE)}});
@@ -139,10 +149,6 @@ impl BrokerProcesses {
         });
         let mut brokers = Self::configure(flavor, test_folder.path(), hosts.collect(), options)?;
         brokers.test_folder = Some(test_folder);
-        for id in brokers.ids() {
-            brokers.start(id)?;
-        }
-        brokers.wait_until_ready()?;
         Ok(brokers)
     }
 
