@@ -277,6 +277,11 @@ check-speed: setup-e2e images ## The goals for speed and memory that `make test-
 	done
 	$(if $(ARGS),,$(BUILD) cargo_test_planner -- --ignored --nocapture --test-threads=1 balancing_speed)
 
+.PHONY: check-costs
+check-costs: setup-valgrind ## Counts instructions, allocations, system calls and memory of the main paths, and fails if they have grown; ARGS=--update records them.
+	$(BUILD) build_dist odradek-broker odradek-bench
+	$(BUILD) use_programs dist && $(CARGO_TARGET_DIR)/dist/odradek-bench costs $(ARGS)
+
 .PHONY: check-monitoring
 check-monitoring: setup-test-all ## A real Prometheus scrapes brokers and operator: dashboards, alerts with real faults, the cost of a scrape; ARGS=name.
 	tools/checks/run monitoring $(ARGS)
@@ -392,7 +397,7 @@ help:
 help-all: ## Also lists the simulations, long checks, benchmarks, images and releases.
 	@awk -v all=1 -f tools/docs/help.awk Makefile
 
-.PHONY: setup-base setup-minio setup-test-all setup-clients setup-ecosystem setup-registry setup-rest-proxy setup-tables setup-streams setup-frameworks setup-console setup-keycloak setup-bench setup-images setup-release setup-arm64 setup-e2e setup-lint
+.PHONY: setup-base setup-minio setup-test-all setup-clients setup-ecosystem setup-registry setup-rest-proxy setup-tables setup-streams setup-frameworks setup-console setup-keycloak setup-valgrind setup-bench setup-images setup-release setup-arm64 setup-e2e setup-lint
 setup-base:
 	@tools/setup/install base
 setup-minio:
@@ -417,6 +422,8 @@ setup-console:
 	@tools/setup/install base clients browser
 setup-keycloak:
 	@tools/setup/install base browser keycloak
+setup-valgrind:
+	@tools/setup/install base valgrind
 setup-bench:
 	@tools/setup/install base clients minio bench
 setup-images:

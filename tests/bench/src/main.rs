@@ -4,6 +4,7 @@
 
 mod cleaner;
 mod cluster;
+mod costs;
 mod counters;
 mod deadline;
 mod disk;
@@ -32,7 +33,7 @@ mod tiered;
 mod warm_up;
 
 use anyhow::{Context, Result};
-use clap::{Parser, ValueEnum};
+use clap::{Parser, Subcommand, ValueEnum};
 use cluster::{catch_up, failover, overload, partitions, replicas, replication, stall, transactions};
 use figures::Measure;
 use jvm::Jdk;
@@ -151,11 +152,19 @@ By default cargo builds them in the profile of this program. The table is printe
 Each part replaces its results in docs/ and README.md, except with --quick, --alone, --workloads, --megabytes or --seconds.
 docs/design/benchmark.md explains the figures.";
 
+#[derive(Clone, Debug, Subcommand)]
+enum Command {
+    /// `make check-costs`: count instructions, allocations and system calls, and compare them with the recorded counts.
+    Costs(costs::Arguments),
+}
+
 /// Measures Odradek and Apache Kafka with the same client.
 #[derive(Clone, Debug, Parser)]
-#[command(after_help = EXAMPLES)]
+#[command(after_help = EXAMPLES, args_conflicts_with_subcommands = true)]
 #[expect(clippy::struct_excessive_bools, reason = "flags of the command line")]
 struct Arguments {
+    #[command(subcommand)]
+    command: Option<Command>,
     /// Run the main parts once, with little data and without warm-up, which is unfair to Apache Kafka.
     #[arg(long)]
     quick: bool,
@@ -416,6 +425,9 @@ impl Arguments {
 
 fn main() -> Result<()> {
     let arguments = Arguments::parse();
+    if let Some(Command::Costs(arguments)) = &arguments.command {
+        return costs::check(arguments);
+    }
     if arguments.redraw {
         return pages::redraw(checkout());
     }

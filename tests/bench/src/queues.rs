@@ -2,7 +2,7 @@
 //! Share groups (KIP-932) on one broker: the first job, a slow job, processor time, expired locks, and memory. The
 //! latency of jobs beside busy workers is also measured on three brokers.
 
-mod session;
+pub(crate) mod session;
 
 use crate::figures::{Goal, Measure};
 use crate::warm_up::{self, WarmUp};

@@ -378,6 +378,8 @@ SPEED = [
             "make check-speed ARGS='$(SCENARIOS_WITH_GOALS)'",
             20, setup="make setup-e2e", build="make images && cargo_test --no-run --test scenarios", needs=("root", "go")),
     }, needs_idle_machine=True, days=14),
+    Check("check-costs", "make check-costs", 10, days=2, setup="make setup-valgrind", build="build_dist odradek-broker odradek-bench",
+          evidence=r"^no cost has grown"),
     Check("bench-coordinator", "make bench-coordinator", 2, days=30, needs_idle_machine=True, **SIM),
     *target("bench", {
         # All parts of the benchmark take four hours. The quick form shows that the main parts still work, and compares no goal.

@@ -64,14 +64,15 @@ pub(crate) fn measure(runs: u32, quick: bool) -> Result<(Vec<String>, Vec<Measur
 /// The instructions of the three brokers in each round, with this level of the audit log.
 fn count_production(level: &str, runs: u32, round: Duration) -> Result<Vec<f64>> {
     let (tls, batch) = (Tls::new()?, Batch::new(RECORDS, VALUE_BYTES, Codec::Lz4)?);
-    let (counter, is_logged) = (InstructionCounter::new()?, level == "All");
+    let (counter, is_logged) = (InstructionCounter::new(1, None)?, level == "All");
     let audit = json!({"level": level, "topic": is_logged});
     let brokers = SecuredBrokers::start_with(Flavor::Odradek, &tls, &counter.launcher(), &audit)?;
+    counter.begin()?;
     let mut session = Session::start(&brokers, "counted", &batch, INTERVAL * SLOWDOWN)?;
     let mut counts = Vec::new();
     session.run_round(None, ROUND / 12)?;
     for _ in 0..runs {
-        counts.push(counter.count(|| session.run_round(None, round).map(drop))?);
+        counts.push(counter.count(level, || session.run_round(None, round).map(drop))?.instructions);
     }
     say(&format!("audit level {level}: {counts:?} instructions"));
     for kind in [r#""type":"write""#, r#""type":"read""#] {
@@ -82,16 +83,16 @@ fn count_production(level: &str, runs: u32, round: Duration) -> Result<Vec<f64>>
 
 /// The instructions of a request in each run: first with one ACL and no group, then with all groups and ACLs.
 fn count_produce(runs: u32) -> Result<[Vec<f64>; 2]> {
-    let (provider, counter) = (TokenProvider::start(SigningKey::ed25519("only")?)?, InstructionCounter::new()?);
+    let (provider, counter) = (TokenProvider::start(SigningKey::ed25519("only")?)?, InstructionCounter::new(1, None)?);
     let options = ClusterOptions { settings: SETTINGS, has_authentication: true, ..ClusterOptions::default() };
-    let mut broker = BrokerProcesses::start_local_brokers(Flavor::Odradek, 1, options)?;
-    broker.terminate(0)?;
+    let mut broker = BrokerProcesses::configure_local(Flavor::Odradek, 1, options)?;
     let tokens = json!({"keys": provider.keys_file(), "issuer": provider.issuer, "audience": ["kafka"], "groupsClaim": "groups"});
     let sasl = json!({"mechanisms": ["OAUTHBEARER"], "oauthBearer": tokens});
     broker.change_config(0, |config| config["listeners"][2]["sasl"] = sasl)?;
     broker.host_mut(0)?.launcher = counter.launcher();
     broker.start(0)?;
     broker.wait_until_ready()?;
+    counter.begin()?;
     Topic::create(&broker, TOPIC_NAME.to_owned(), 1, &[])?;
     let (host, batch) = (broker.host(0)?, Batch::new(1, 100, Codec::None)?);
     let count = |rules: &[Rule], claims| -> Result<Vec<f64>> {
@@ -111,7 +112,7 @@ fn count_produce(runs: u32) -> Result<[Vec<f64>; 2]> {
             })
         };
         produce()?;
-        (0..runs).map(|_| Ok(counter.count(&mut produce)? / REQUESTS as f64)).collect()
+        (0..runs).map(|_| Ok(counter.count("produce", &mut produce)?.instructions / REQUESTS as f64)).collect()
     };
     let rule = |principal: String, prefix: String| Rule { principal, resource: TOPIC, prefix, operation: WRITE };
     let one_acl = count(&[rule("User:alice".to_owned(), "team-255.".to_owned())], json!({}))?;

@@ -14,13 +14,13 @@ const ACCEPT: u8 = 1;
 
 /// Offsets of one partition, both included.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Acquired {
-    pub(super) first: i64,
-    pub(super) last: i64,
-    pub(super) delivery_count: i16,
+pub(crate) struct Acquired {
+    pub(crate) first: i64,
+    pub(crate) last: i64,
+    pub(crate) delivery_count: i16,
 }
 
-pub(super) fn count(ranges: &[Acquired]) -> i64 {
+pub(crate) fn count(ranges: &[Acquired]) -> i64 {
     ranges.iter().map(|range| range.last - range.first + 1).sum()
 }
 
@@ -32,7 +32,7 @@ fn check_error(response: &mut FrameReader<'_>) -> Result<()> {
 }
 
 /// Reads one partition.
-pub(super) struct Session {
+pub(crate) struct Session {
     stream: TcpStream,
     /// The encoded ids of group and member.
     ids: Vec<u8>,
@@ -44,7 +44,7 @@ pub(super) struct Session {
 
 impl Session {
     /// Joins the group, and waits for an assignment. Brokers serve `partition` also if it is not in the assignment.
-    pub(super) fn join(address: &str, group: &str, member: i32, topic: &str, partition: i32) -> Result<Self> {
+    pub(crate) fn join(address: &str, group: &str, member: i32, topic: &str, partition: i32) -> Result<Self> {
         let stream = TcpStream::connect_timeout(&address.parse()?, TIMEOUT)?;
         stream.set_nodelay(true)?;
         stream.set_read_timeout(Some(TIMEOUT))?;
@@ -83,7 +83,7 @@ impl Session {
     }
 
     /// Accepts jobs, with one acknowledgement type for each, and acquires up to `max_records` (ShareFetchRequest.json).
-    pub(super) fn fetch(&mut self, accepted: &[Acquired], max_records: i32, wait_ms: i32) -> Result<Vec<Acquired>> {
+    pub(crate) fn fetch(&mut self, accepted: &[Acquired], max_records: i32, wait_ms: i32) -> Result<Vec<Acquired>> {
         let fields = FrameWriter::default().int32(self.epoch).int32(wait_ms).int32(1).int32(MAX_BYTES);
         self.epoch += 1;
         // The mode `record_limit`, no renewal, one topic with one partition.
@@ -119,7 +119,7 @@ impl Session {
     }
 
     /// Acquires exactly this many jobs.
-    pub(super) fn acquire(&mut self, jobs: i64) -> Result<Vec<Acquired>> {
+    pub(crate) fn acquire(&mut self, jobs: i64) -> Result<Vec<Acquired>> {
         let mut acquired = Vec::new();
         eventually(TIMEOUT, || {
             match self.fetch(&[], (jobs - count(&acquired)) as i32, 500) {

@@ -63,6 +63,11 @@ impl Batch {
     }
 }
 
+/// Makes an encoded batch transactional. [`set_producer`] must follow, which also renews the checksum.
+pub(crate) fn set_transactional(batch: &mut [u8]) {
+    batch[ATTRIBUTES_AT + 1] |= 0x10;
+}
+
 /// Makes an encoded batch idempotent, with the producer epoch 0.
 pub(crate) fn set_producer(batch: &mut [u8], producer_id: i64, sequence: i32) {
     let fields = [&producer_id.to_be_bytes()[..], &[0, 0], &sequence.to_be_bytes()].concat();

@@ -20,8 +20,17 @@ pub(crate) fn start_request(api_key: i16, version: i16) -> FrameWriter {
 
 /// A request with `acks=all` that has the batch for each of the partitions.
 pub(crate) fn produce_request(topic: &str, partitions: Range<i32>, batch: &[u8]) -> Vec<u8> {
-    // No transactional id.
-    let frame = start_request(0, 7).int16(-1).int16(-1).int32(TIMEOUT_MS).topic(topic);
+    transactional_produce_request(None, topic, partitions, batch)
+}
+
+/// As [`produce_request`], with a transactional id.
+pub(crate) fn transactional_produce_request(
+    id: Option<&str>,
+    topic: &str,
+    partitions: Range<i32>,
+    batch: &[u8],
+) -> Vec<u8> {
+    let frame = start_request(0, 7).nullable_string(id).int16(-1).int32(TIMEOUT_MS).topic(topic);
     frame.array(partitions, |frame, partition| frame.int32(partition).bytes(batch)).finish()
 }
 
