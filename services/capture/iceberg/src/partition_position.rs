@@ -171,7 +171,7 @@ impl PartitionPosition {
         }
         self.next_offset = fingerprint.offset + 1;
         self.leader_epoch = Some(epoch).filter(|epoch| *epoch >= 0);
-        // Another replica may still have earlier records of a lost epoch. `recognise` needs the same first record all the same.
+        // Another replica may still have earlier records of a lost epoch. `recognise` still needs the same first record.
         let begins_lost = self.lost.epochs.iter().any(|lost| lost.begins_with(epoch, fingerprint));
         let is_continued =
             |newest: &&mut EpochRange| newest.epoch == epoch && (!begins_lost || newest.first == fingerprint);

@@ -43,7 +43,9 @@ impl Source {
     /// Lets a broker answer from the present state until that time.
     pub(super) fn freeze(&mut self, broker: usize, until: u64) {
         let mut logs = self.logs.clone();
-        logs.values_mut().for_each(|log| log.keep_lag(self.now));
+        for log in logs.values_mut() {
+            log.keep_lag(self.now);
+        }
         self.cut_off = Some(CutOffBroker {
             broker,
             until,
