@@ -126,7 +126,10 @@ pub(crate) async fn locate(
         && end_offset >= position.next_offset
         && is_same_log(probe, position, planted).await?
     {
-        return Ok(Located::At(PartitionPosition { leader_epoch: Some(epoch), ..position.clone() }));
+        let mut same = PartitionPosition { leader_epoch: Some(epoch), ..position.clone() };
+        // It may also be a lost branch that has returned, and whose records before the position are compacted away.
+        same.lost.may_follow = true;
+        return Ok(Located::At(same));
     }
     let log = probe.bounds().await?;
     let mut common_end = log.end;
