@@ -202,9 +202,7 @@ impl PartitionCopier {
         if let Some(reason) = self.rules.failure.filter(|_| self.phase != Phase::Failed) {
             let cause = match reason {
                 Reason::MissingMarker => "compaction at the source may have removed the marker of a copied transaction",
-                _ => {
-                    "the source has other records than those that were copied, or has compacted them away and changed its leader"
-                }
+                _ => "the source has other records than those that were copied",
             };
             self.fail(reason, cause);
         }

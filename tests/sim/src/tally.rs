@@ -472,6 +472,8 @@ happenings! {
         TopicFailedOver,
         /// A local producer's record was acknowledged in a topic that a mirror had taken.
         WrittenAfterMirror,
+        /// A partition had only one history of the source at the end of the run.
+        SingleHistoryCopied,
         LogStartFollowed,
         SourceLeaderMoved,
         SourceOutage,
@@ -517,6 +519,8 @@ happenings! {
     }
     /// The checks that were left out in those histories.
     MIRROR_EXEMPTIONS {
+        /// A compacted partition has kept records that the source has lost, since compaction there had removed all evidence.
+        MixedHistoriesExcused,
         /// A partition lacked results of the application, but the sync point may have left it out.
         CopiedOffsetExcused,
         /// A partition stayed without a leader, after faults beyond the budget.

@@ -280,7 +280,7 @@ impl Worker {
         self.with_copier(target, |copier| match outcome {
             Outcome::Response(response) => copier.on_response(response, &log, asked, (now, now_ms)),
             Outcome::OutOfRange => copier.on_out_of_range(),
-            Outcome::Diverged(end_offset) => copier.on_diverging_epoch(end_offset, now),
+            Outcome::Diverged(end_offset) => copier.on_diverging_epoch(end_offset, &log, now),
             Outcome::Error(problem) => copier.on_error(problem, now),
         });
         self.partitions[&key].copier.fetch_plan() != Some(wanted.plan)

@@ -20,8 +20,6 @@ const WINDOW_FACTOR: Offset = 16;
 /// Records that could not be compared are deleted after this part of the usual delay, which is 10 s. Nothing is appended until then,
 /// so the full delay would hold back all groups. The other partitions have this time to fetch the results of those records.
 const UNPROVEN_DELAY_DIVISOR: i64 = 30;
-const NOT_COMPARABLE: &str = "compaction at the source has removed the last copied records, and the source has changed its leader \
-                              since the last one that remains, so a restore or a truncation cannot be ruled out";
 
 /// Looks for the source's last batch with a value below our log end. A fetch only reads forwards, so the search reads one window
 /// of offsets after the other, each before the previous one.
@@ -85,13 +83,13 @@ impl PartitionCopier {
                 self.source_epoch = Some((ours.next_offset(), source_epoch));
                 self.verified();
             }
-            Comparison::Equal => self.continue_in_epoch(source_epoch),
+            Comparison::Equal => self.continue_in_epoch(source_epoch, log),
             Comparison::Removed if self.check().is_some() => {
                 self.diverged(&format!("the source has no batch at offset {}", ours.base_offset));
             }
             Comparison::Removed if self.planted.has(PlantedBug::CompactedHistoryBelieved) => self.verified(),
             Comparison::Removed => {
-                self.search(Search::below(ours.next_offset(), FIRST_WINDOW, source_start.max(log.log_start)));
+                self.search(Search::below(ours.next_offset(), FIRST_WINDOW, source_start.max(log.log_start)), log);
             }
             Comparison::Different => {
                 self.diverged(&format!("the source has another batch at offset {}", ours.base_offset));
@@ -109,32 +107,49 @@ impl PartitionCopier {
             self.phase = Phase::Reading { below, is_asked: false };
         } else {
             let size = (search.end - search.start).saturating_mul(WINDOW_FACTOR);
-            self.search(Search::below(search.start, size, source_start.max(log.log_start)));
+            self.search(Search::below(search.start, size, source_start.max(log.log_start)), log);
         }
     }
 
-    fn search(&mut self, window: Option<Search>) {
+    fn search(&mut self, window: Option<Search>, log: &LocalLog) {
         match window {
             Some(window) => self.phase = Phase::Searching(window),
             // Each restore and each election begins a later epoch than the first one.
-            None => self.continue_in_epoch(0),
+            None => self.continue_in_epoch(0, log),
         }
     }
 
     /// The source has compacted our last records away, and both logs are the same in an earlier part of this leader epoch. They are the
     /// same up to our end if the epoch lasts that far at the source, which the next fetch asks.
-    fn continue_in_epoch(&mut self, epoch: LeaderEpoch) {
+    fn continue_in_epoch(&mut self, epoch: LeaderEpoch, log: &LocalLog) {
         if epoch < 0 || self.source_epoch.is_some_and(|(end, known)| end == self.end && known != epoch) {
-            return self.diverged(NOT_COMPARABLE);
+            return self.continue_without_proof(log);
         }
-        (self.source_epoch, self.is_epoch_inferred) = (Some((self.end, epoch)), true);
+        self.is_epoch_inferred = self.source_epoch.replace((self.end, epoch)) != Some((self.end, epoch));
+        self.verified();
+    }
+
+    /// The log has each value that the source has below its end. But nothing shows whether later records have replaced its last ones
+    /// there, or a restore has lost them. An ordinary election at the source is enough to get here, so this is no divergence.
+    fn continue_without_proof(&mut self, log: &LocalLog) {
+        let cause = "the source has changed its leader and has compacted the last copied records away, so they cannot be compared";
+        if log.open_transactions > 0 && !self.planted.has(PlantedBug::MissingMarkerIgnored) {
+            return self.fail(Reason::MissingMarker, &format!("{cause}, and their transaction may have been lost"));
+        }
+        let advice = "If the source has been restored or has lost records meanwhile, keys that it no longer has may remain \
+                      here; delete the topic here to copy it again";
+        self.warning = Some(Problem::new(Reason::MayMissDeletions, format!("{cause}. {advice}")));
         self.verified();
     }
 
     /// Takes a `diverging_epoch` for the current plan.
-    pub fn on_diverging_epoch(&mut self, end_offset: Offset, now: MonotonicTime) {
-        let truncated = format!("the source has truncated its log to offset {end_offset}, below the copied records");
-        self.source_is_shorter(if self.is_epoch_inferred { NOT_COMPARABLE } else { &truncated }, now);
+    pub fn on_diverging_epoch(&mut self, end_offset: Offset, log: &LocalLog, now: MonotonicTime) {
+        if std::mem::take(&mut self.is_epoch_inferred) {
+            self.source_epoch = None;
+            return self.continue_without_proof(log);
+        }
+        let cause = format!("the source has truncated its log to offset {end_offset}, below the copied records");
+        self.source_is_shorter(&cause, now);
     }
 
     /// Takes the source's log start, after it has rejected a fetch from `offset` as out of range.

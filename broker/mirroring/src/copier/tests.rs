@@ -173,9 +173,15 @@ fn after_compaction_the_last_remaining_batch_is_compared() {
         let next = leader.copier.fetch_plan().map(|plan| (plan.offset, plan.last_fetched_epoch));
         assert_eq!((next, leader.reasons().is_empty()), (epoch.map(|epoch| (102, epoch)), epoch.is_some()));
         // The source says that this epoch has ended below our log end.
-        leader.copier.on_diverging_epoch(50, leader.now);
-        assert_eq!(leader.reasons(), [Reason::Diverged]);
+        leader.copier.on_diverging_epoch(50, &leader.log, leader.now);
+        assert_eq!(leader.reasons(), [if epoch.is_some() { Reason::MayMissDeletions } else { Reason::Diverged }]);
     }
+    let mut leader = Leader::after_outage();
+    leader.log.open_transactions = 1;
+    leader.compare_with(&[first, later]);
+    assert_eq!(leader.reasons(), []);
+    leader.copier.on_diverging_epoch(50, &leader.log, leader.now);
+    assert_eq!(leader.reasons(), [Reason::MissingMarker]);
 }
 
 #[test]

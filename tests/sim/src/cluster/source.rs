@@ -234,7 +234,7 @@ impl Source {
 
     fn compact(&mut self) {
         for (&key, log) in self.logs.iter_mut().filter(|(key, _)| self.compacted.contains(&key.topic)) {
-            let removed = log.compact(&self.history, self.now, self.tombstone_retention_ms);
+            let removed = log.compact(&mut self.history, self.now, self.tombstone_retention_ms);
             let disturbances = self.disturbances.entry(key).or_default();
             disturbances.cleaned_end = disturbances.cleaned_end.max(log.cleaned_end);
             self.tally.add(Happening::SourceBatchRemoved, removed.batches);

@@ -19,7 +19,8 @@ use crate::histories::{Expected, check_all, check_long_run};
 const SEEDS: u64 = 14;
 
 /// Each exemption, the check that it replaces, and its highest share of both in per cent.
-const EXEMPTIONS: [(Happening, Happening, u64); 2] = [
+const EXEMPTIONS: [(Happening, Happening, u64); 3] = [
+    (Happening::MixedHistoriesExcused, Happening::SingleHistoryCopied, 3),
     (Happening::CopiedOffsetExcused, Happening::CopiedOffsetChecked, 20),
     (Happening::CatchingUpExcused, Happening::MirrorCaughtUp, 5),
 ];

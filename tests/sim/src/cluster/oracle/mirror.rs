@@ -7,6 +7,9 @@
 //! - Records are deleted only below a log start of the source, and only after the delay.
 //! - The leader epochs of a read-only topic contain only the source's records, and those of a writable one contain none.
 //! - No acknowledged record of a local producer is lost.
+//!
+//! A compacted topic may keep records that the source has lost, but only if the source's cleaner has removed all values that it had
+//! at those offsets instead. No consumer can tell that from ordinary compaction.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -85,6 +88,8 @@ pub(in crate::cluster) struct CopyChecker {
     copied: Vec<Offset>,
     highest_start: Offset,
     pub(in crate::cluster) acknowledged: BTreeMap<Offset, u64>,
+    /// The keys of the records that the source has lost, and after which the mirror has continued.
+    lost_keys: Option<BTreeSet<u64>>,
     /// A restore ends open transactions with markers of its own, after which nothing may be copied.
     is_restored: bool,
 }
@@ -103,6 +108,7 @@ impl CopyChecker {
             copied: Vec::new(),
             highest_start: 0,
             acknowledged: BTreeMap::new(),
+            lost_keys: None,
             is_restored: false,
         }
     }
@@ -113,7 +119,12 @@ impl CopyChecker {
 
     /// The log returns to an earlier state. If the backup lacks the partition, the mirror adds it again with the same leader epochs.
     pub(in crate::cluster) fn restore(&mut self) {
-        *self = Self { is_restored: true, ..Self::new(self.source_key) };
+        *self = Self { is_restored: true, lost_keys: self.lost_keys.take(), ..Self::new(self.source_key) };
+    }
+
+    /// Whether the log has held records of two histories.
+    pub(in crate::cluster) fn is_mixed(&self) -> bool {
+        self.lost_keys.is_some()
     }
 
     /// Checks the properties that hold at all times.
@@ -122,11 +133,7 @@ impl CopyChecker {
         self.check_origins(&items, &source.history)?;
         let copied: Vec<_> = items.iter().filter_map(|item| Some((item.offset, item.origin?))).collect();
         let path = source.history.path_to(copied.last().map(|(_, id)| *id));
-        if let Some((offset, _)) = copied.iter().rfind(|(_, id)| path.binary_search(id).is_err()) {
-            let reason = format!("the records after offset {offset} come from another history of the source");
-            return fail(ViolationKind::HistoriesMixed, reason);
-        }
-        let outcomes = source.history.outcomes(&path);
+        let outcomes = self.check_histories(&items, &path, source)?;
         if !self.awaits_lost_marker(log, source) {
             check_stable_offset(log, &source.history, &path, &outcomes)?;
         }
@@ -140,6 +147,33 @@ impl CopyChecker {
             self.check_gaps(log, &copied, source)?;
         }
         self.check_acknowledged(log, &items)
+    }
+
+    /// Checks that the records belong to the history of the last one, which is `path`. Returns the outcomes of their transactions.
+    fn check_histories(&mut self, items: &[Item], path: &[BatchId], source: &Source) -> Result<Outcomes, Violation> {
+        let (history, log_start) = (&source.history, source.disturbances[&self.source_key].highest_start());
+        let (mut outcomes, mut later) = (history.outcomes(path), path.to_vec());
+        for item in items.iter().rev() {
+            if item.origin.is_some_and(|id| later.binary_search(&id).is_err()) {
+                let earlier = history.path_to(item.origin);
+                let is_evidence = |batch: &WrittenBatch| {
+                    batch.has_value && batch.offsets.end > log_start && batch.offsets.start <= item.offset
+                };
+                let mut replacements = later.iter().filter(|id| earlier.binary_search(id).is_err());
+                if !source.is_compacted(self.source_key) || replacements.any(|id| is_evidence(&history[*id])) {
+                    let reason =
+                        format!("the records after offset {} come from another history of the source", item.offset);
+                    return Err(Violation::new(ViolationKind::HistoriesMixed, reason));
+                }
+                outcomes.extend(history.outcomes(&earlier));
+                self.lost_keys.get_or_insert_default();
+                later = earlier;
+            }
+            if item.origin.is_some_and(|id| path.binary_search(&id).is_err()) {
+                self.lost_keys.get_or_insert_default().extend(item.number.map(record::key_of));
+            }
+        }
+        Ok(outcomes)
     }
 
     /// Whether a transaction is open whose records the source has lost, and which the log has deleted since.
@@ -267,7 +301,8 @@ impl CopyChecker {
             .collect();
         let is_missing = |(offset, number): &(Offset, u64)| {
             let may_be_removed = *offset < log.start || (is_compacted && record::is_tombstone(*number));
-            !may_be_removed && !log.visible.contains(&(*offset, *number))
+            let may_be_replaced = self.lost_keys.as_ref().is_some_and(|keys| keys.contains(&record::key_of(*number)));
+            !may_be_removed && !may_be_replaced && !log.visible.contains(&(*offset, *number))
         };
         match needed.into_values().find(is_missing) {
             Some((offset, number)) => Err(format!("it lacks {number:x} at offset {offset}")),

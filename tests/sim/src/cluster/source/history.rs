@@ -36,6 +36,8 @@ pub(in crate::cluster) struct WrittenBatch {
     pub(in crate::cluster) needed_end: Offset,
     /// Whether the source has lost the batch, or the marker of its transaction.
     pub(in crate::cluster) was_lost: bool,
+    /// Whether one of its records has a value that the source's cleaner has never removed.
+    pub(in crate::cluster) has_value: bool,
     /// Whether the source has copied the batch from the mirroring cluster.
     pub(in crate::cluster) is_from_cluster: bool,
 }

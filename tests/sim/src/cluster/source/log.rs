@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 //! One partition of the source. The comments name the classes of Apache Kafka whose behaviour it follows.
 
+use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
@@ -152,6 +153,8 @@ impl SourceLog {
             _ => {}
         }
         self.end = header.next_offset();
+        let has_value =
+            matches!(&content, Content::Records(numbers) if !numbers.iter().copied().all(record::is_tombstone));
         let id = history.add(WrittenBatch {
             key: self.key,
             previous: self.last,
@@ -161,6 +164,7 @@ impl SourceLog {
             acknowledged_at: None,
             needed_end: if header.is_transactional() { Offset::MAX } else { self.end },
             was_lost: false,
+            has_value,
             is_from_cluster: false,
         });
         self.last = Some(id);
@@ -236,7 +240,7 @@ impl SourceLog {
 
     /// One pass of the cleaner (`Cleaner.cleanInto`). A marker gets its delete horizon in the pass after the one that has removed the
     /// last batch of its transaction.
-    pub(super) fn compact(&mut self, history: &History, now: u64, retention_ms: u64) -> Removed {
+    pub(super) fn compact(&mut self, history: &mut History, now: u64, retention_ms: u64) -> Removed {
         let active = self.batches.iter().rev().nth(ACTIVE_BATCHES - 1).map_or(0, |batch| batch.header.base_offset);
         let end = active.min(self.last_stable_offset(now));
         let outcomes = history.outcomes(&history.path_to(self.last));
@@ -262,12 +266,14 @@ impl SourceLog {
             // Kafka keeps the header of a producer's last batch until the producer expires. Here those with odd ids have expired.
             let producer = stored.header.producer_id;
             let keeps_header = producer % 2 == 0 && last_batches.get(&producer) == Some(&stored.id);
-            let is_aborted = is_aborted(stored.id);
+            let (is_aborted, has_value) = (is_aborted(stored.id), Cell::new(false));
             let is_kept = stored.retain(keeps_header, |offset, number| {
                 let is_newest = newest.get(&record::key_of(number)) == Some(&offset);
+                has_value.update(|has| has || (is_newest && !is_aborted && !record::is_tombstone(number)));
                 is_newest && !is_aborted && !(record::is_tombstone(number) && has_expired)
             });
             removed.batches += u64::from(!is_kept);
+            history[stored.id].has_value &= has_value.get();
             is_kept
         });
         self.cleaned_end = self.cleaned_end.max(end);

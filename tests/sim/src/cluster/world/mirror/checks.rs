@@ -188,24 +188,11 @@ impl World {
             MirrorProblem::DIVERGED if self.backup.has_had_disaster => {
                 disturbances.any(|(_, was)| was.has_lost_records || was.highest_start() > 0 || was.cleaned_end > 0)
             }
-            MirrorProblem::DIVERGED if self.is_compacted_past_end(topic, problem.partition, source) => true,
             _ if topic == MirrorProfile::REUSED => {
                 self.profile.mirror.is_some_and(|mirror| mirror.reused == Some(ReusedTopic::Written))
             }
             _ => disturbances.any(|(_, disturbances)| disturbances.has_lost_records),
         }
-    }
-
-    /// Whether the source's cleaner has passed the last batch of the log here. The mirror then stops unless a leader epoch proves
-    /// that the history is the same.
-    fn is_compacted_past_end(&self, topic: &str, partition: i32, source: &Source) -> bool {
-        let Some(topic) = self.newest_image.topic(topic) else { return false };
-        let source_key =
-            topic.mirror.as_ref().map(|mirrored| TopicIdPartition { topic: mirrored.source_topic_id, partition });
-        let cleaned_end = source_key.and_then(|key| source.disturbances.get(&key)).map_or(0, |was| was.cleaned_end);
-        let key = TopicIdPartition { topic: topic.id, partition };
-        let end = self.serving_leader(key).and_then(|(_, leader)| leader.ends(key)).map_or(1, |(end, _)| end);
-        cleaned_end >= end.max(1)
     }
 
     /// The first batch of a partition that the source has acknowledged before that moment, and that a failover would certainly lose.

@@ -211,6 +211,11 @@ impl World {
                     Violation::new(ViolationKind::CommittedRecordLost, format!("the log ends before {lost:x?}"));
                 self.sim.check(Err(self.with_partition(key, violation)));
             }
+            self.sim.tally.note(if checker.is_mixed() {
+                Happening::MixedHistoriesExcused
+            } else {
+                Happening::SingleHistoryCopied
+            });
             let log_start = self.serving_leader(key).and_then(|(_, leader)| leader.log_start(key));
             self.sim.tally.add(Happening::LogStartFollowed, (log_start > Some(0)).into());
         }
