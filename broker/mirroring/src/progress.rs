@@ -216,7 +216,7 @@ impl Progress {
                         previous.remove(&id).filter(|was| was.ends == ends && was.leader_epochs == leader_epochs);
                     let complete =
                         earlier.unwrap_or(CompleteTopic { since: now, leader_epochs, ends, has_groups: false });
-                    // Even without groups to wait for, the source has to confirm that state once more.
+                    // Even if there is no group to copy, each partition needs a response of the source from after `since`.
                     if (complete.has_groups || self.planted.has(PlantedBug::PromotionWithoutGroups))
                         && (all(&|report| is_newer(report, self.polled.millis_since(complete.since)))
                             || self.planted.has(PlantedBug::PromotionWithoutWaiting))

@@ -12,7 +12,7 @@ use std::path::PathBuf;
 use std::process::Command;
 use std::time::{Duration, Instant};
 
-/// The functions that allocate memory or resize an allocation. Rust code calls those of jemalloc, and C libraries those of glibc.
+/// The functions that allocate memory or resize an allocation. Rust code calls jemalloc, and C libraries call glibc.
 const ALLOCATORS: [&str; 9] = [
     "_rjem_malloc",
     "_rjem_mallocx",

@@ -13,8 +13,8 @@ use crate::fetch_plan::{Comparison, Remaining};
 use crate::planted::PlantedBug;
 use crate::problem::{Problem, Reason};
 
-/// The offsets in the first window of a [`Search`], and the factor by which each further window is larger. At most ten windows
-/// cover 2^42 offsets, and the search reads at most that many times the offsets of the gap.
+/// The offsets in the first window of a [`Search`], and the factor by which each further window is larger. Eleven windows
+/// cover 2^42 offsets, and a search reads at most about 16 times as many offsets as the gap has.
 const FIRST_WINDOW: Offset = 16;
 const WINDOW_FACTOR: Offset = 16;
 /// Records that could not be compared are deleted after this part of the usual delay, which is 10 s. Nothing is appended until then,

@@ -284,7 +284,7 @@ impl Topic {
         start
     }
 
-    /// Whether a replica can have only those of these batches that are before `end`.
+    /// Whether a replica's log can end at `end`, so that it lacks the later batches.
     fn can_end(&self, batches: &[Batch], log_start: i64, end: i64) -> bool {
         let (kept, lost) = batches.split_at(batches.partition_point(|batch| batch.offsets.start < end));
         // A replica's log ends with a batch, even if its compaction has emptied that. This model has no empty batches.
