@@ -16,7 +16,7 @@ use crate::ports::{Cursor, PartitionRead};
 use crate::probe::{Comparison, Probe};
 
 /// How many offsets before a divergence are searched for the last common record. Markers and aborted records may follow it.
-const LAST_RECORD_WINDOW: i64 = 100;
+pub(crate) const LAST_RECORD_WINDOW: i64 = 100;
 
 /// The result of a search.
 pub(crate) enum Located {
@@ -38,12 +38,28 @@ pub(crate) async fn is_same_log(
         None => Comparison::Missing,
     };
     let is_same = match last {
-        Comparison::Same(_) => true,
+        Comparison::Same(last) => !previous_record_differs(probe, position, last, planted).await?,
         Comparison::Different => false,
         Comparison::Missing => planted.has(PlantedBug::MissingLastRecordTrusted) || epochs_fit(probe, position).await?,
     };
     let end = position.epochs.last().map(|newest| newest.end).or(position.start).unwrap_or(position.next_offset);
     Ok(is_same && probe.first_record(end..position.next_offset).await?.is_none())
+}
+
+/// Whether the log has another record in place of the one that was read before `last`. The last record alone does not identify
+/// the log, since a producer may have sent it again after a restore.
+async fn previous_record_differs(
+    probe: &mut Probe<'_>,
+    position: &PartitionPosition,
+    last: SeenRecord,
+    planted: Planted,
+) -> Result<bool, Error> {
+    match position.fingerprints().into_iter().find(|record| record.offset < last.fingerprint.offset) {
+        Some(previous) if !planted.has(PlantedBug::OnlyLastRecordCompared) => {
+            Ok(probe.compare(previous).await? == Comparison::Different)
+        }
+        _ => Ok(false),
+    }
 }
 
 /// Goes back through the stored epochs until a record has its stored hash. Returns false if the log contradicts one of them.
@@ -118,6 +134,9 @@ pub(crate) async fn locate(
     if let Some(last) = position.last_record
         && let Comparison::Same(last) = probe.compare(last).await?
     {
+        if previous_record_differs(probe, position, last, planted).await? {
+            return Ok(Located::Unknown);
+        }
         return Ok(Located::At(behind_last_record(position, last)));
     }
     // A replica that has copied a compacted log does not know the epochs of which no batch was left.
@@ -181,9 +200,11 @@ async fn locate_in_epoch(
     let offsets = range.first.offset.max(log.start)..log.end;
     // Retention deletes this record last. It is read before the comparison, so that the comparison covers it.
     let last = probe.last_record(offsets.start.max(log.end - LAST_RECORD_WINDOW)..log.end).await?;
-    let last = last.filter(|last| range.may_contain(*last)).map(|last| last.fingerprint);
+    // If it does not fit the range, a matching record may only have been sent again, followed by records that were never read.
+    let last_fits = last.is_none_or(|last| range.may_contain(last));
+    let last = last.map(|last| last.fingerprint);
     Ok(match compare_stored(probe, position, offsets.clone()).await? {
-        Comparison::Same(record) if record.epoch == range.epoch => {
+        Comparison::Same(record) if record.epoch == range.epoch && last_fits => {
             truncated.samples.extend(last.filter(|last| !position.fingerprints().contains(last)));
             Some(Located::At(truncated))
         }

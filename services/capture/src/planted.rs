@@ -34,6 +34,10 @@ pub enum PlantedBug {
     ReturnedRecordIsNew,
     /// A record that may have returned counts as a new one.
     UncertainRecordIsNew,
+    /// A record that may have returned counts as a returned one, and gets no row.
+    UncertainRecordHasReturned,
+    /// A log that contains the last record is trusted, even if the record before it differs.
+    OnlyLastRecordCompared,
 }
 
 /// The planted bug that is switched on, if any.

@@ -13,7 +13,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use odradek_capture_iceberg::{Error, ErrorKind, Fingerprint, Outcome, PartitionPosition, Position};
+use odradek_capture_iceberg::{Error, ErrorKind, Outcome, PartitionPosition, Position};
 use odradek_client::{Fetched, Isolation};
 use odradek_model::Offset;
 use tokio_util::sync::CancellationToken;
@@ -119,8 +119,6 @@ pub(crate) struct Session<'a> {
     ends: Ends,
     /// The [connection](crate::Source::connection) on which each partition is known to have the log that was read so far.
     checked: BTreeMap<i32, u64>,
-    /// The last record of a lost epoch that has been found in each partition since that check.
-    returned: BTreeMap<i32, Fingerprint>,
     last_commit_ms: i64,
     last_describe_ms: i64,
     is_maintenance_due: bool,
@@ -152,7 +150,6 @@ impl<'a> Session<'a> {
             position,
             ends: Ends::new(),
             checked: BTreeMap::new(),
-            returned: BTreeMap::new(),
             last_commit_ms: now_ms - head_start_ms as i64,
             last_describe_ms: now_ms,
             is_maintenance_due: false,
@@ -340,17 +337,12 @@ impl<'a> Session<'a> {
                 buffers: &mut self.buffers,
                 events: &mut self.events,
                 position: position.expect("only requested partitions are read"),
-                returned: self.returned.get(&batches.partition.partition).copied(),
                 planted: self.context.planted,
             };
             match intake.absorb(&mut batches) {
                 Ok(()) => break,
                 Err(Need::Schema) => {
                     intake.collect_ids(&mut batches, wanted);
-                    break;
-                }
-                Err(Need::Comparison(last)) => {
-                    round.doubts.push((Doubt::ReturnedIfPresent(last), batches.partition.partition));
                     break;
                 }
                 Err(Need::Resume) => {

@@ -65,8 +65,6 @@ pub struct EpochRange {
     pub end: i64,
     /// None of them has a later timestamp.
     pub latest_ms: i64,
-    /// The last record that was read in this epoch. It is behind `end` if the log has lost it.
-    pub last: Fingerprint,
 }
 
 impl EpochRange {
@@ -102,7 +100,6 @@ impl LostRecords {
     fn add(&mut self, mut range: EpochRange) {
         for earlier in self.epochs.extract_if(.., |earlier| earlier.begins_with(range.epoch, range.first)) {
             (range.end, range.latest_ms) = (range.end.max(earlier.end), range.latest_ms.max(earlier.latest_ms));
-            range.last = if earlier.last.offset > range.last.offset { earlier.last } else { range.last };
         }
         self.epochs.push(range);
     }
@@ -131,11 +128,8 @@ impl LostRecords {
 pub enum Recognition {
     /// It has not.
     New,
-    /// The log had lost it, and contains it again.
+    /// The log had lost it, and contains it again. Its own hash proves that.
     Returned,
-    /// It has returned if the log also contains this last record of its lost epoch. The epoch's first record does not prove
-    /// that, since a producer may have sent it again after a restore, followed by other records.
-    ReturnedIfPresent(Fingerprint),
     /// It may have returned, or may only have the epoch and the offset of a lost record.
     Uncertain,
 }
@@ -155,8 +149,10 @@ impl PartitionPosition {
             if fingerprint == lost.first {
                 return Recognition::Returned;
             }
+            // The first record proves nothing about the later ones. After a restore, a producer may have sent it again, followed
+            // by other records.
             if self.epochs.last().is_some_and(|own| own.begins_with(epoch, lost.first)) {
-                return Recognition::ReturnedIfPresent(lost.last);
+                return Recognition::Uncertain;
             }
             is_uncertain |= fingerprint.offset > lost.first.offset;
         }
@@ -175,12 +171,10 @@ impl PartitionPosition {
         let begins_lost = self.lost.epochs.iter().any(|lost| lost.begins_with(epoch, fingerprint));
         let is_continued =
             |newest: &&mut EpochRange| newest.epoch == epoch && (!begins_lost || newest.first == fingerprint);
-        let (end, last) = (self.next_offset, fingerprint);
+        let end = self.next_offset;
         match self.epochs.last_mut().filter(is_continued) {
-            Some(newest) => {
-                *newest = EpochRange { end, latest_ms: newest.latest_ms.max(timestamp_ms), last, ..*newest }
-            }
-            None => self.epochs.push(EpochRange { epoch, first: fingerprint, end, latest_ms: timestamp_ms, last }),
+            Some(newest) => *newest = EpochRange { end, latest_ms: newest.latest_ms.max(timestamp_ms), ..*newest },
+            None => self.epochs.push(EpochRange { epoch, first: fingerprint, end, latest_ms: timestamp_ms }),
         }
     }
 
@@ -242,7 +236,7 @@ impl PartitionPosition {
 /// Each snapshot repeats all partitions, so they are stored without the names of their fields.
 type Compact =
     (i64, Option<i32>, Option<Fingerprint>, Vec<EpochRange>, Option<i64>, u32, Vec<Fingerprint>, Option<LostRecords>);
-type CompactRange = (i32, Fingerprint, i64, i64, Fingerprint);
+type CompactRange = (i32, Fingerprint, i64, i64);
 
 impl From<Compact> for PartitionPosition {
     fn from((next_offset, leader_epoch, last_record, epochs, start, divergences, samples, lost): Compact) -> Self {
@@ -259,14 +253,14 @@ impl From<PartitionPosition> for Compact {
 }
 
 impl From<CompactRange> for EpochRange {
-    fn from((epoch, first, end, latest_ms, last): CompactRange) -> Self {
-        Self { epoch, first, end, latest_ms, last }
+    fn from((epoch, first, end, latest_ms): CompactRange) -> Self {
+        Self { epoch, first, end, latest_ms }
     }
 }
 
 impl From<EpochRange> for CompactRange {
     fn from(range: EpochRange) -> Self {
-        (range.epoch, range.first, range.end, range.latest_ms, range.last)
+        (range.epoch, range.first, range.end, range.latest_ms)
     }
 }
 

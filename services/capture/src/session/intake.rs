@@ -4,9 +4,7 @@
 use std::ops::ControlFlow;
 
 use odradek_capture_columns::{BadRecord, Columns, Record, stored_timestamp_ms};
-use odradek_capture_iceberg::{
-    Environment, Fingerprint, KeyChanges, PartitionPosition, Recognition, ScanState, Version,
-};
+use odradek_capture_iceberg::{Environment, KeyChanges, PartitionPosition, Recognition, ScanState, Version};
 use odradek_client::{ConsumedRecord, Fetched};
 use odradek_records::SchemaId;
 
@@ -37,8 +35,6 @@ pub(super) enum Need {
     Commit,
     /// The other tables must get the thread.
     Pause,
-    /// The log must be searched for this last record of a lost epoch, which shows whether the epoch has returned.
-    Comparison(Fingerprint),
     /// The user must say whether the table contains it, since it may be a lost record that has returned.
     Resume,
     /// The table must stop, for this reason.
@@ -64,8 +60,6 @@ pub(super) struct Intake<'a> {
     pub(super) events: &'a mut Events,
     /// Always directly behind the rows in the buffers.
     pub(super) position: &'a mut PartitionPosition,
-    /// The last record of a lost epoch, if the log is known to contain it again.
-    pub(super) returned: Option<Fingerprint>,
     pub(super) planted: Planted,
 }
 
@@ -82,11 +76,8 @@ impl Intake<'_> {
             }
             let seen = seen(&record);
             match self.position.recognise(seen) {
-                Recognition::ReturnedIfPresent(last) if self.returned != Some(last) => {
-                    return Err(Need::Comparison(last));
-                }
-                Recognition::Returned | Recognition::ReturnedIfPresent(_)
-                    if !self.planted.has(PlantedBug::ReturnedRecordIsNew) => {}
+                Recognition::Returned if !self.planted.has(PlantedBug::ReturnedRecordIsNew) => {}
+                Recognition::Uncertain if self.planted.has(PlantedBug::UncertainRecordHasReturned) => {}
                 Recognition::Uncertain if !self.planted.has(PlantedBug::UncertainRecordIsNew) => {
                     return Err(Need::Resume);
                 }

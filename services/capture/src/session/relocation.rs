@@ -5,16 +5,16 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 use std::time::Duration;
 
-use odradek_capture_iceberg::{Error, Fingerprint, PartitionPosition};
+use odradek_capture_iceberg::{Error, PartitionPosition};
 use odradek_model::Offset;
 
 use super::scanning::Stage;
 use super::{Round, Session};
-use crate::divergence::{Located, is_same_log, locate};
+use crate::divergence::{LAST_RECORD_WINDOW, Located, is_same_log, locate};
 use crate::errors::stopped;
 use crate::options::TableOptions;
 use crate::planted::PlantedBug;
-use crate::probe::{Comparison, Probe, bounds};
+use crate::probe::{Probe, bounds};
 
 /// After this long, the remaining partitions wait for the next round, so that the other partitions are read and committed meanwhile.
 const ROUND_DURATION: Duration = Duration::from_secs(1);
@@ -26,8 +26,6 @@ pub(super) enum Doubt {
     Diverged,
     /// The next record may be a lost one that the table already contains.
     MayHaveReturned,
-    /// The table already contains the next record if the log has this last record of a lost epoch.
-    ReturnedIfPresent(Fingerprint),
     /// The leader accepts the position, but may have been restored from an older copy since the last check.
     NewConnection {
         is_idle: bool,
@@ -88,8 +86,6 @@ impl Session<'_> {
     /// Returns whether the position has been confirmed. Otherwise the next fetch comes after a pause, since the leader may
     /// reject the new position too.
     async fn resolve(&mut self, doubt: Doubt, partition: i32) -> Result<bool, Error> {
-        // After a new connection or a divergence, an earlier comparison may have read another log.
-        self.returned.remove(&partition);
         let (position, planted) = (&self.position.partitions[&partition], self.context.planted);
         let probe = &mut Probe { ports: &mut self.context.ports, topic_id: self.position.topic_id, partition };
         if let Doubt::NewConnection { connection, .. } = doubt
@@ -101,11 +97,7 @@ impl Session<'_> {
             return Ok(true);
         }
         let located = match doubt {
-            Doubt::ReturnedIfPresent(last) if matches!(probe.compare(last).await?, Comparison::Same(_)) => {
-                self.returned.insert(partition, last);
-                return Ok(true);
-            }
-            Doubt::ReturnedIfPresent(_) | Doubt::MayHaveReturned => Located::Unknown,
+            Doubt::MayHaveReturned => Located::Unknown,
             Doubt::OutOfRange | Doubt::Diverged | Doubt::NewConnection { .. } => {
                 locate(probe, position, planted).await?
             }
@@ -113,7 +105,7 @@ impl Session<'_> {
         // The user names the first record that the table lacks, so any earlier row may come from the lost log.
         let (first_lost, mut located) = match located {
             Located::At(located) => (located.next_offset, located),
-            Located::Unknown => (0, ask_user(probe, position, &self.context.options).await?),
+            Located::Unknown => (0, ask_user(probe, position, doubt, &self.context.options).await?),
         };
         located.lost.keep_epochs(self.context.options.limits.kept_epochs);
         let (from, to) = (position.next_offset, located.next_offset);
@@ -142,6 +134,7 @@ impl Session<'_> {
 async fn ask_user(
     probe: &mut Probe<'_>,
     position: &PartitionPosition,
+    doubt: Doubt,
     options: &TableOptions,
 ) -> Result<PartitionPosition, Error> {
     let (topic, partition, from) = (&options.topic, probe.partition, position.next_offset);
@@ -157,17 +150,31 @@ async fn ask_user(
         }
     }
     let resume = resumes.first().ok_or_else(|| {
+        let option = format!("--resume={topic}:{partition}:{from}");
+        let question = if doubt == Doubt::MayHaveReturned {
+            format!(
+                "whether they have returned; compare the records from offset {from} on with the table's rows; if these records \
+                 are new, pass {option}={from}; if the table contains all of them before offset {highest}, pass \
+                 {option}={highest}; if it contains only some,"
+            )
+        } else {
+            format!("where the new records begin; compare the records before offset {highest} with the table's rows, and")
+        };
         stopped(format!(
             "partition {partition} of topic {topic} has lost records that the table contains, and the capture cannot tell \
-             where the new records begin; compare the records before offset {highest} with the table's rows, and pass \
-             --resume={topic}:{partition}:{from}=OFFSET with the first offset that the table lacks, at most {highest}{reminder}"
+             {question} pass {option}=OFFSET with the first offset that the table lacks, at most {highest}{reminder}"
         ))
     })?;
     // Any of the stored epochs may have been lost. The user has spoken only about the records that the log contains now.
     let oldest = position.epochs.first().map_or(from, |oldest| oldest.first.offset);
     let mut lost = position.truncated(oldest.min(resume.to), None).lost;
-    lost.may_follow = probe.bounds().await?.end <= resume.to;
+    let log = probe.bounds().await?;
+    lost.may_follow = log.end <= resume.to;
     lost.resumes.push((from, resume.to));
+    // Without a last record, the writer would not notice another loss before it has read the next record.
+    let end = log.end.min(resume.to);
+    let last_record =
+        probe.last_record(log.start.max(end - LAST_RECORD_WINDOW)..end).await?.map(|last| last.fingerprint);
     let divergences = position.divergences.saturating_add(1);
-    Ok(PartitionPosition { start: None, divergences, lost, ..PartitionPosition::at(resume.to) })
+    Ok(PartitionPosition { last_record, start: None, divergences, lost, ..PartitionPosition::at(resume.to) })
 }

@@ -5,7 +5,7 @@ use std::ops::Range;
 use odradek_capture::{Mode, Resume, State};
 
 use crate::topic::{Entry, value};
-use crate::world::{KINDS, Kind, NOW_MS, World, settle};
+use crate::world::{KINDS, Kind, NOW_MS, Running, World, settle};
 
 /// Appends records in this epoch. Those of a restored log are usually later than the lost ones.
 fn produce(world: &World, epoch: i32, count: usize, text: &str, delay_ms: i64) {
@@ -23,6 +23,14 @@ fn replace_log(world: &World, entries: &[Entry], epoch: i32) {
     world.topic.0.lock().connection += 1;
 }
 
+/// Also ends the writer.
+fn assert_stopped(writer: Running, advice: &str) {
+    let status = writer.status();
+    drop(writer);
+    assert_eq!(status.state, State::Stopped, "{advice}");
+    assert!(status.reason.as_ref().is_some_and(|reason| reason.contains(advice)), "{:?}", status.reason);
+}
+
 fn sorted<const N: usize>(ranges: [Range<i64>; N]) -> Vec<i64> {
     let mut offsets = Vec::from_iter(ranges.into_iter().flatten());
     offsets.sort_unstable();
@@ -30,11 +38,11 @@ fn sorted<const N: usize>(ranges: [Range<i64>; N]) -> Vec<i64> {
 }
 
 #[tokio::test(start_paused = true)]
-async fn lost_records_that_return_get_no_second_row() {
+async fn lost_records_that_return_get_no_second_row_after_one_decision() {
     // All of them return with two that were never read, or only the first epoch and the second one's first record.
     // The other leader may have written nothing.
     for (kind, returned, other) in [(KINDS[0], 10, 2), (KINDS[1], 10, 0), (KINDS[0], 5, 0), (KINDS[1], 4, 9)] {
-        let world = World::new(kind);
+        let mut world = World::new(kind);
         produce(&world, 0, 4, "a", 0);
         produce(&world, 1, 4, "a", 0);
         let writer = world.start();
@@ -50,54 +58,109 @@ async fn lost_records_that_return_get_no_second_row() {
         produce(&world, 3, 1, "c", 0);
         let writer = world.start();
         settle().await;
+        assert_stopped(writer, "if the table contains all of them before offset");
         let (returned, other) = (returned as i64, other as i64);
+        world.options.resumes = vec![Resume { partition: 0, from: 2, to: returned.min(8) }];
+        let writer = world.start();
+        settle().await;
         let expected = sorted([0..returned.max(8), 2..2 + other, returned..returned + 1]);
         assert_eq!((world.offsets(0).await, writer.status().state), (expected, State::Running), "{returned}");
     }
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_lost_first_record_that_is_sent_again_does_not_hide_the_records_behind_it() {
-    // The offset of the last lost record has another record, or none. The lost records may have returned once before.
-    for (count, has_returned) in [(4, false), (2, false), (4, true), (2, true)] {
+async fn lost_records_that_are_sent_again_do_not_hide_the_records_between_them() {
+    // The lost records are "abcd" at the offsets 1 to 4. The writer may or may not see the shorter log first.
+    for (texts, sees_loss, from) in
+        [("axyd", true, 2), ("axyz", true, 2), ("ax", true, 2), ("axyd", false, 5), ("axyz", false, 5)]
+    {
         let mut world = World::new(KINDS[0]);
+        produce(&world, 0, 1, "a", 0);
+        for text in ["a", "b", "c", "d"] {
+            produce(&world, 1, 1, text, 0);
+        }
+        let writer = world.start();
+        settle().await;
+        replace_log(&world, &entries(&world)[..1], 1);
+        if sees_loss {
+            settle().await;
+        }
+        texts.chars().for_each(|letter| produce(&world, 1, 1, &letter.to_string(), 0));
+        settle().await;
+        assert_eq!(world.offsets(0).await, Vec::from_iter(0..5), "{texts}");
+        let advice = if sees_loss { "if these records are new, pass --resume=orders:0:2=2;" } else { "0:5=OFFSET" };
+        assert_stopped(writer, advice);
+
+        world.options.resumes = vec![Resume { partition: 0, from, to: 2 }];
+        for _ in 0..2 {
+            let writer = world.start();
+            settle().await;
+            let expected = sorted([0..5, 2..1 + texts.len() as i64]);
+            assert_eq!((writer.status().state, world.offsets(0).await), (State::Running, expected), "{texts}");
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_later_timestamp_shows_that_a_shorter_epoch_only_begins_with_the_same_record() {
+    let world = World::new(KINDS[0]);
+    produce(&world, 0, 1, "a", 0);
+    produce(&world, 1, 9, "a", 0);
+    let writer = world.start();
+    settle().await;
+    replace_log(&world, &entries(&world)[..2], 1);
+    produce(&world, 1, 2, "b", 1);
+    settle().await;
+    assert_stopped(writer, "--resume=orders:0:10=OFFSET");
+}
+
+#[tokio::test(start_paused = true)]
+async fn new_records_in_a_new_epoch_or_with_later_timestamps_do_not_stop_the_table() {
+    // The lost epoch keeps its first record in an election; is reused; is reused, and its first record is sent again.
+    for (kept, repeated, epoch, delay_ms) in [(2, 0, 2, 0), (1, 0, 1, 1), (1, 1, 1, 1)] {
+        let world = World::new(KINDS[0]);
         produce(&world, 0, 1, "a", 0);
         produce(&world, 1, 4, "a", 0);
         let writer = world.start();
         settle().await;
-        let original = entries(&world);
-        if has_returned {
-            for kept in [1, 5] {
-                replace_log(&world, &original[..kept], 1);
-                settle().await;
-            }
-        }
-        replace_log(&world, &original[..1], 1);
+        replace_log(&world, &entries(&world)[..kept], epoch);
         settle().await;
-        produce(&world, 1, 1, "a", 0);
-        produce(&world, 1, count, "b", 0);
+        produce(&world, epoch, repeated, "a", 0);
+        produce(&world, epoch, 4, "b", delay_ms);
         settle().await;
-        assert_eq!((writer.status().state, world.offsets(0).await), (State::Stopped, Vec::from_iter(0..5)), "{count}");
-        let reason = writer.status().reason.unwrap();
-        assert!(reason.contains("--resume=orders:0:2=OFFSET"), "{reason}");
-        drop(writer);
-
-        world.options.resumes = vec![Resume { partition: 0, from: 2, to: 2 }];
-        let writer = world.start();
-        settle().await;
-        let expected = sorted([0..5, 2..2 + count as i64]);
-        assert_eq!((writer.status().state, world.offsets(0).await), (State::Running, expected), "{count}");
+        let first = (kept + repeated) as i64;
+        assert_eq!((writer.status().state, world.offsets(0).await), (State::Running, sorted([0..5, first..first + 4])));
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_loss_directly_after_a_decision_is_noticed() {
+    let mut world = World::new(KINDS[0]);
+    world.options.resumes = vec![Resume { partition: 0, from: 2, to: 5 }];
+    produce(&world, 0, 5, "a", 0);
+    let writer = world.start();
+    settle().await;
+    let original = entries(&world);
+    for (kept, epoch) in [(2, 1), (5, 2)] {
+        replace_log(&world, &original[..kept], epoch);
+        settle().await;
+    }
+    assert_eq!(writer.status().state, State::Running);
+    replace_log(&world, &original[..2], 3);
+    produce(&world, 3, 4, "b", 1);
+    settle().await;
+    assert_stopped(writer, "--resume=orders:0:5=OFFSET");
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_record_that_returns_does_not_replace_the_row_of_its_key() {
     let mut world = World::new(Kind::Iceberg);
     world.options.mode = Mode::Latest { max_keys: 10 };
+    world.options.resumes = vec![Resume { partition: 0, from: 1, to: 2 }];
     let put = |key, text| world.topic.append_keyed(0, NOW_MS, key, Some(value(1, text)));
     put("other", "a");
     put("key", "a");
-    let _writer = world.start();
+    let writer = world.start();
     settle().await;
     let original = entries(&world);
     replace_log(&world, &original[..1], 1);
@@ -107,6 +170,7 @@ async fn a_record_that_returns_does_not_replace_the_row_of_its_key() {
     assert_eq!(rows().await, "3");
     replace_log(&world, &original, 2);
     settle().await;
+    assert_eq!(writer.status().state, State::Running);
     assert_eq!(rows().await, "3");
 }
 
@@ -132,6 +196,7 @@ async fn a_record_that_may_have_returned_stops_the_table_and_each_decision_appli
             assert_eq!((writer.status().state, world.offsets(0).await), (State::Stopped, Vec::from_iter(0..7)));
             let reason = writer.status().reason.unwrap();
             assert!(reason.contains("--resume=orders:0:2=OFFSET") && reason.contains("at most 7"), "{round}: {reason}");
+            assert!(reason.contains("all of them before offset 7, pass --resume=orders:0:2=7;"), "{round}: {reason}");
 
             let (forward, back) = (Resume { partition: 0, from: 2, to: 7 }, Resume { partition: 0, from: 7, to: 2 });
             world.options.resumes.extend([forward, back]);

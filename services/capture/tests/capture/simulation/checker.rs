@@ -130,7 +130,7 @@ impl Checker<'_> {
                 has_type.then(|| field_of(&field.name).to_owned())
             };
             let is_bad = row.raw.is_some();
-            let expected = if is_bad { BTreeMap::new() } else { record.value.columns(row.id) };
+            let expected = if is_bad { BTreeMap::new() } else { record.value.columns(record.content_id) };
             let has_values = row.columns.len() == expected.len()
                 && row.columns.iter().all(|one| column(one).and_then(|name| expected.get(&*name)) == Some(&one.2));
             let stored_ms = record.timestamp_ms.clamp(YEARS.0, YEARS.1);
@@ -139,7 +139,7 @@ impl Checker<'_> {
                 && row.key == record.key
                 && period_ms.contains(&stored_ms)
                 && row.error.is_some() == (is_bad || stored_ms != record.timestamp_ms)
-                && if is_bad { row.raw == record.value.encode(row.id) } else { !record.value.is_bad() }
+                && if is_bad { row.raw == record.value.encode(record.content_id) } else { !record.value.is_bad() }
                 && (!is_bad || self.profile.on_bad_record == BadRecordPolicy::Keep);
             let violation = if !record.is_committed {
                 Violation::Uncommitted

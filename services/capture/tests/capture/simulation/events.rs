@@ -18,6 +18,7 @@ pub(super) fn produce(world: &mut World, is_transactional: bool) {
 }
 
 fn produce_to(world: &mut World, partition: usize, is_transactional: bool) {
+    repeat(world, partition);
     let (now_ms, reuses_keys) = (world.journal.now_ms, world.profile.mode.is_latest());
     let has_true_times = world.profile.compacts_restored_logs;
     let (random, registered) = (&mut world.random, world.registered_ms.len() as i32);
@@ -131,6 +132,37 @@ fn replace_last_epoch(world: &mut World, partition: usize) {
     }
 }
 
+/// The producer repeats the records at once, or before its next batch, so that a writer may see the shorter log first.
+fn restore_and_repeat(world: &mut World, partition: usize) {
+    let World { random, journal, topic, .. } = world;
+    let later_ms = random.one_in(4).then_some(journal.now_ms + 1);
+    let Some(mut repetition) = topic.plan_repetition(partition, later_ms) else { return };
+    (repetition.repeats_first, repetition.repeats_last) =
+        random.pick(&[(true, true), (true, true), (true, false), (false, true)]);
+    let (epoch, batches) = (topic.logs[partition].last_batch_epoch(), topic.logs[partition].batches_in_last_epoch());
+    let Some(end) = topic.truncate(partition, batches, Loss::Restore) else { return };
+    while topic.logs[partition].epoch() < epoch {
+        topic.logs[partition].elect();
+    }
+    topic.logs[partition].planned_repetition = Some(repetition);
+    for event in ["truncation", "restore"] {
+        journal.count(event, format_args!("{partition}: at {end}"));
+    }
+    if random.one_in(3) {
+        repeat(world, partition);
+    }
+}
+
+fn repeat(world: &mut World, partition: usize) {
+    let Some(repetition) = world.topic.repeat(partition) else { return };
+    let event = match (repetition.repeats_first, repetition.repeats_last) {
+        (true, true) => "first and last lost record repeated",
+        (true, false) => "first lost record repeated",
+        (false, _) => "last lost record repeated",
+    };
+    world.journal.count(event, format_args!("{partition}: {repetition:?}"));
+}
+
 fn bring_back(world: &mut World) {
     for partition in 0..world.topic.logs.len() {
         let Some(ids) = world.topic.bring_back(partition, &mut world.random) else { continue };
@@ -184,6 +216,7 @@ pub(super) fn cause(world: &mut World, event: Event) {
         }
         Event::Divergence(loss) => diverge(world, partition, loss),
         Event::ReplacedEpoch => replace_last_epoch(world, partition),
+        Event::Repetition => restore_and_repeat(world, partition),
         Event::Return => bring_back(world),
         Event::Recreation if random.one_in(4) => {
             topic.recreate(random.within(1, 3));

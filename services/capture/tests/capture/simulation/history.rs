@@ -34,6 +34,8 @@ struct Running {
     future: BoxFuture<'static, ()>,
     status: Status,
     stop: CancellationToken,
+    /// Otherwise its message may describe an earlier state of the topic.
+    has_started_after_faults: bool,
 }
 
 struct History {
@@ -229,7 +231,8 @@ impl History {
         if let Some(Bug::Writer(bug)) = profile.bug {
             writer.plant(bug);
         }
-        Running { status: writer.status(), future: Box::pin(writer.run(stop.clone())), stop }
+        let has_started_after_faults = !self.world.lock().has_faults;
+        Running { status: writer.status(), future: Box::pin(writer.run(stop.clone())), stop, has_started_after_faults }
     }
 
     /// Runs a writer up to its next await, and starts it first if it is not running.
@@ -276,7 +279,12 @@ impl History {
             }
         } else if let Some((_, advice)) = reason.split_once("--resume=").filter(|_| world.journal.has("truncation")) {
             // The user compares the table with the topic, and so waits until both have stopped changing.
-            if !world.has_faults {
+            if world.has_faults {
+                return;
+            }
+            // The user restarts the writer at once, first to get a current message, and then with the option.
+            world.processes[index].wake_ms = world.journal.now_ms;
+            if self.writers[index].take().is_some_and(|writer| writer.has_started_after_faults) {
                 let mut numbers = advice.split([':', '=']).skip(1).map_while(|word| word.parse::<i64>().ok());
                 let (partition, from) = numbers.next().zip(numbers.next()).expect("a partition and an offset");
                 let highest = advice.split("at most ").nth(1).and_then(|text| text.split(';').next()?.parse().ok());
@@ -289,7 +297,6 @@ impl History {
                 let event = if resume.to > from { "resume behind returned records" } else { "resume" };
                 world.journal.count(event, format_args!("{resume:?}"));
                 self.resumes.push(resume);
-                self.writers[index] = None;
             }
         } else if let Some((_, advice)) = reason.split_once("set the table property ").filter(|_| has_lost_rows) {
             let (property, value) = advice.split(';').next().and_then(|text| text.split_once(" to ")).expect("a value");

@@ -11,11 +11,11 @@ use super::topic::{Record, Removal};
 use super::values::Value;
 
 impl Checker<'_> {
-    /// The committed records of the same key after this one, with their ids.
+    /// The committed records that replace this one, with their ids. No record replaces another one in a table that only appends.
     fn successors(&self, id: usize) -> impl Iterator<Item = (usize, &Record)> {
-        let key = &self.topic.records[id].key;
+        let key = self.topic.records[id].key.as_ref().filter(|_| self.profile.mode.is_latest());
         let later = self.topic.records.iter().enumerate().skip(id + 1);
-        later.filter(move |(_, record)| record.is_committed && key.is_some() && record.key == *key)
+        later.filter(move |(_, record)| record.is_committed && key.is_some() && record.key.as_ref() == key)
     }
 
     /// Whether a record needs no row, because it is a tombstone, or because of a later record of its key.

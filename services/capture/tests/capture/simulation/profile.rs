@@ -47,6 +47,8 @@ pub(super) enum Event {
     Return,
     /// A restore loses the last epoch, a shorter one gets its number, and retention deletes that one's first record.
     ReplacedEpoch,
+    /// A restore loses the last epoch and reuses its number, and a producer repeats its first or last record among other ones.
+    Repetition,
     Recreation,
     /// A copy with the same records and another id replaces the topic.
     Mirror,
@@ -91,13 +93,17 @@ impl Profile {
             _ => Target::RacyCatalog,
         };
         let [election, old_leader, restore] = [Loss::Election, Loss::OldLeader, Loss::Restore].map(Event::Divergence);
-        // A quarter of the histories consist mostly of restores that deletions hide, and of records that return.
+        let repetition = Event::Repetition;
+        // Three tenths of the histories consist mostly of restores that deletions or repetitions hide, and of records that return.
         let losses: &[Event] = match (seed / SEED_CYCLE % 10, random.within(0, 6)) {
             (5, 0..=2) => &[restore, restore, restore, Event::Retention, Event::Retention, Event::Return],
             (5, _) => &[restore, restore, restore, Event::Compaction, Event::Compaction, Event::Election],
             (6, 0 | 1) => &[restore, restore, election, Event::Return, Event::Return, Event::Return],
             (6, 2) => &[election, old_leader, Event::Return, Event::Return, Event::Retention, Event::Compaction],
             (6, _) => &[election, election, election, Event::Return, Event::Return, Event::Compaction],
+            // Deletions and returning records would remove the only records that show a repetition.
+            (8, 0..=2) => &[repetition, repetition, repetition, repetition, Event::Election, Event::Election],
+            (8, 3 | 4) => &[repetition, repetition, repetition, repetition, Event::Election, election, restore],
             (9, 0..=2) => &[Event::ReplacedEpoch, Event::ReplacedEpoch, Event::ReplacedEpoch, Event::Election],
             // A copy is recognised by its last records, so these must still exist.
             (_, 0) => &[Event::Mirror, election],
@@ -116,7 +122,7 @@ impl Profile {
             events.extend([Event::Compaction; 5].into_iter().chain([Event::Absence]));
         }
         // The checker takes the order of a key's records from their ids, which a returning record would contradict.
-        events.retain(|event| !is_latest || *event != Event::Return);
+        events.retain(|event| !is_latest || !matches!(event, Event::Return | Event::Repetition));
         let compacts_restored_logs = events.contains(&restore) && events.contains(&Event::Compaction);
         // The files of a racing commit and of its base must outlive the commits that it overwrites.
         let is_racy = target == Target::RacyCatalog;

@@ -48,6 +48,8 @@ pub(super) struct Record {
     pub(super) timestamp_ms: i64,
     pub(super) key: Option<String>,
     pub(super) value: Value,
+    /// The id from which the fields of its value follow. That is its own id, unless it repeats a lost record.
+    pub(super) content_id: usize,
     pub(super) is_committed: bool,
     /// Whether another batch had this offset before a truncation, or may have had it while this record was lost.
     pub(super) reuses_offset: bool,
@@ -73,6 +75,20 @@ struct Branch {
     open_transaction: Option<i64>,
 }
 
+/// What a producer is going to send after a restore has lost a whole epoch: the first or the last lost record or both, at their
+/// former offsets and in the same epoch, and other records in place of the rest.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Repetition {
+    epoch: i32,
+    /// The ids of the first and the last committed record of the lost epoch.
+    first: usize,
+    last: usize,
+    pub(super) repeats_first: bool,
+    pub(super) repeats_last: bool,
+    /// The timestamp of the other records.
+    timestamp_ms: i64,
+}
+
 #[derive(Default)]
 pub(super) struct Log {
     pub(super) offsets: Range<i64>,
@@ -84,6 +100,12 @@ pub(super) struct Log {
     open_transaction: Option<i64>,
     /// Each of them continues a part of `batches`.
     lost_branches: Vec<Branch>,
+    /// The records with lower ids were produced before the last truncation.
+    first_id_since_loss: usize,
+    pub(super) planned_repetition: Option<Repetition>,
+    /// The offsets of each repetition. No truncation ends within them, since a position may have no hash of the remaining
+    /// records but the repeated one. See "The limit of these checks" in `docs/protocol/tables.md`.
+    repeated: Vec<Range<i64>>,
 }
 
 pub(super) struct Topic {
@@ -209,6 +231,7 @@ impl Topic {
             timestamp_ms,
             key,
             value,
+            content_id: first_id + (offset - first) as usize,
             is_committed: !is_transactional,
             reuses_offset: offset < log.highest_end,
             has_returned: false,
@@ -217,6 +240,45 @@ impl Topic {
         let transaction = is_transactional.then(|| *log.open_transaction.get_or_insert(first));
         log.push(contents.len() as i64, transaction, None, (first_id..self.records.len()).collect());
         first..log.offsets.end
+    }
+
+    /// A repetition of both ends of the last epoch, if a position that has read any part of that epoch has a hash that shows
+    /// the difference. The other records get this timestamp, or else the first record's.
+    pub(super) fn plan_repetition(&self, partition: usize, timestamp_ms: Option<i64>) -> Option<Repetition> {
+        let log = &self.logs[partition];
+        let epoch = log.last_batch_epoch();
+        let ids = log.batches.iter().filter(|batch| batch.epoch == epoch).flat_map(|batch| batch.records.clone());
+        let committed = Vec::from_iter(ids.clone().filter(|id| self.records[*id].is_committed));
+        let [first, _, .., last] = committed[..] else { return None };
+        // After an earlier truncation, a position may have read these records and also a later epoch.
+        (epoch > 0 && ids.min() == Some(first) && first >= log.first_id_since_loss).then_some(())?;
+        let timestamp_ms = timestamp_ms.unwrap_or(self.records[first].timestamp_ms);
+        Some(Repetition { epoch, first, last, repeats_first: true, repeats_last: true, timestamp_ms })
+    }
+
+    /// Carries out the planned repetition, unless its offsets or its epoch have passed.
+    pub(super) fn repeat(&mut self, partition: usize) -> Option<Repetition> {
+        let log = &mut self.logs[partition];
+        let repetition = log.planned_repetition.take()?;
+        let Repetition { epoch, first, last, repeats_first, repeats_last, timestamp_ms } = repetition;
+        let offsets = self.records[first].offset..self.records[last].offset + 1;
+        (log.epoch() == epoch && log.offsets.end == offsets.start).then_some(())?;
+        log.repeated.push(offsets.clone());
+        // The log is the same as if this record had returned, so it keeps its id and must not get a second row.
+        if repeats_first {
+            let record = &mut self.records[first];
+            (record.removal, record.reuses_offset, record.has_returned) = (None, true, true);
+            log.push(1, None, None, vec![first]);
+        }
+        while self.logs[partition].offsets.end < offsets.end - i64::from(repeats_last) {
+            self.produce(partition, false, &[(timestamp_ms, Value::Valid(1))]);
+        }
+        // This record follows new ones, so it is new too. Only its header, which no hash covers, differs from the lost record.
+        if repeats_last {
+            self.logs[partition].push(1, None, None, vec![self.records.len()]);
+            self.records.push(Record { removal: None, reuses_offset: true, ..self.records[last].clone() });
+        }
+        Some(repetition)
     }
 
     /// Returns false if the partition has no open transaction.
@@ -305,6 +367,8 @@ impl Topic {
         log.lost_branches.push(Branch { start, batches, epoch_starts: log.epoch_starts.clone(), open_transaction });
         log.lost_branches.retain(|branch| branch.start <= start && !branch.batches.is_empty());
         (log.offsets.end, log.has_lost_batches) = (start, true);
+        (log.first_id_since_loss, log.planned_repetition) = (self.records.len(), None);
+        log.repeated.retain(|offsets| offsets.start < start);
     }
 
     /// Elects a replica that has all or a part of a lost branch. Returns the ids of the records that are back in the log.
@@ -347,6 +411,7 @@ impl Topic {
         }
         let end = log.batches[kept].offsets.start;
         (end >= log.offsets.start && self.can_end(&log.batches, log.offsets.start, end)).then_some(())?;
+        log.repeated.iter().all(|offsets| end <= offsets.start || end >= offsets.end).then_some(())?;
         self.cut_branch(partition, end);
         let log = &mut self.logs[partition];
         let newest = log.epoch_starts.len();
@@ -379,14 +444,14 @@ impl Topic {
             builder.append(0, Some(&key), Some(&value), &[]);
         }
         for &id in &batch.records {
-            let Record { offset, timestamp_ms, ref key, value, .. } = self.records[id];
+            let Record { offset, timestamp_ms, ref key, value, content_id, .. } = self.records[id];
             let (delta, name) = ((offset - batch.offsets.start) as i32, id.to_string());
             let headers = [RecordHeader { key: name.as_bytes(), value: None }];
             builder.append_at(
                 delta,
                 timestamp_ms,
                 key.as_ref().map(String::as_bytes),
-                value.encode(id).as_deref(),
+                value.encode(content_id).as_deref(),
                 &headers,
             );
         }
