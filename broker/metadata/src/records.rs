@@ -156,7 +156,7 @@ kinds! {
     TopicRestore(TopicRestoreRecord) = 29, fields [1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13];
     Mirror(MirrorRecord) = 30, fields [1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17];
     RemoveMirror(RemoveMirrorRecord) = 31, fields [1];
-    MirroredTopic(MirroredTopicRecord) = 32, fields [1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14];
+    MirroredTopic(MirroredTopicRecord) = 32, fields [1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15];
     MirrorSyncPoint(MirrorSyncPointRecord) = 33, fields [1, 2, 3];
     RecheckMirrors(RecheckMirrorsRecord) = 34, fields [1];
 }

@@ -79,6 +79,10 @@ fn stored_topic(mirror: Option<&MirrorImage>, topic: &TopicImage, mirrored: &Mir
             let problem = Problem::failure(Reason::failure(reason)?, "the source does not continue the copied records");
             Some(wire_problem(&problem, *partition))
         });
+    let warning = "compaction at the source has removed records before they were copied or compared, so keys that the source no \
+                   longer has may remain here. Pausing the mirror clears this warning";
+    let warning = Problem::new(Reason::MayMissDeletions, warning);
+    let warnings = mirrored.may_miss_deletions.iter().map(|partition| wire_problem(&warning, *partition));
     let is_mirroring = is_copied && matches!(mirrored.state, MirrorState::Mirroring | MirrorState::Promoting);
     let sync_point_ms = mirror.and_then(|mirror| mirror.sync_point_ms);
     Topic {
@@ -89,7 +93,7 @@ fn stored_topic(mirror: Option<&MirrorImage>, topic: &TopicImage, mirrored: &Mir
             && mirrored.failures.is_empty()
             && sync_point_ms.is_some()
             && mirrored.synced_ms >= sync_point_ms,
-        problems: failures.take(MAX_TOPIC_PROBLEMS).collect(),
+        problems: failures.chain(warnings).take(MAX_TOPIC_PROBLEMS).collect(),
         ended_epochs: if mirrored.state.is_read_only() { Vec::new() } else { mirrored.ended_epochs.clone() },
         ..Topic::default()
     }

@@ -336,7 +336,10 @@ fn describe_topic(state: &State, image: &Image, described: &mut MirroredTopicDes
         // A leader's own words are more precise than the stored reason.
         let reported = state.partition_problems.get(&topic.id).map_or(&[][..], Vec::as_slice);
         described.problems.retain(|stored| {
-            !reported.iter().any(|problem| problem.partition == stored.partition && problem.is_failure())
+            let is_alike = |problem: &MirrorProblem| {
+                problem.reason == stored.reason || (problem.is_failure() && stored.is_failure())
+            };
+            !reported.iter().any(|problem| problem.partition == stored.partition && is_alike(problem))
         });
         described.problems.extend_from_slice(reported);
     }
@@ -362,5 +365,9 @@ fn report_of(progress: &PartitionProgress) -> PartitionReport {
         has_open_transaction: progress.has_open_transaction,
         has_passed_check: progress.has_passed_check,
         failure: failures.find(|reason| *reason != Reason::SourceChanged),
+        may_miss_deletions: progress
+            .problems
+            .iter()
+            .any(|problem| *problem.reason == *MirrorProblem::MAY_MISS_DELETIONS),
     }
 }

@@ -327,6 +327,7 @@ impl Worker {
                 synced_ms: mirrored.synced_ms,
                 deletion_delay_ms: millis(self.context.timings().deletion_delay),
                 failure: mirrored.failures.get(&index).and_then(|name| Reason::failure(name)),
+                is_warning_stored: mirrored.may_miss_deletions.contains(&index),
             };
             let led = self.partitions.entry(key).or_insert_with(|| {
                 Box::new(Led {
@@ -409,7 +410,9 @@ impl Worker {
         let others: Option<Problem> = (unrouted.cloned().or_else(throttled))
             .or_else(|| led.copier.silent_problem(now))
             .or_else(|| self.routes.doubt(now).filter(|_| report.failure.is_none()));
-        let problems = others.iter().chain(led.copier.problems()).take(2);
+        let (warnings, own): (Vec<_>, Vec<_>) =
+            led.copier.problems().partition(|problem| problem.reason == Reason::MayMissDeletions);
+        let problems = others.iter().chain(own).take(2 - warnings.len()).chain(warnings);
         PartitionProgress {
             topic_id: key.topic.0,
             partition: key.partition,

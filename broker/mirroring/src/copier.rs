@@ -62,6 +62,8 @@ pub struct CopyRules {
     pub deletion_delay_ms: i64,
     /// The failure that an earlier leader has found.
     pub failure: Option<Reason>,
+    /// Whether the metadata says that the partition may have keys that the source no longer has.
+    pub is_warning_stored: bool,
 }
 
 /// Work for the caller. Each kind names the method that takes its outcome.
@@ -93,6 +95,8 @@ pub struct PartitionReport {
     pub has_passed_check: bool,
     /// The reason for which the partition has stopped, if it has.
     pub failure: Option<Reason>,
+    /// Whether this leader has found that the partition may have keys that the source no longer has.
+    pub may_miss_deletions: bool,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -453,6 +457,7 @@ impl PartitionCopier {
                 .as_ref()
                 .map(|problem| problem.reason)
                 .filter(|reason| Reason::FAILURES.contains(reason)),
+            may_miss_deletions: self.warning.is_some(),
         }
     }
 
@@ -533,11 +538,8 @@ impl PartitionCopier {
         if log.open_transactions > MAX_OPEN_TRANSACTIONS {
             return self.invalid(&format!("more than {MAX_OPEN_TRANSACTIONS} transactions are open"), now);
         }
-        if let Some(problem) = self.obstacle(log) {
-            (self.phase, self.problem) = (Phase::Blocked { is_asked: false }, Some(problem));
-            return self.pause(MIN_BACKOFF_MS, now);
-        }
-        if self.may_have_missed_removals(now, now_ms) && batches.headers().any(|batch| lacks_records(&batch)) {
+        let has_gap = || batches.headers().any(|batch| lacks_records(&batch));
+        if self.obstacle(log).is_none() && self.may_have_missed_removals(now, now_ms) && has_gap() {
             let cause = "the mirror has fallen behind by more than delete.retention.ms, so compaction at the source may have removed";
             if log.open_transactions > 0 && !self.planted.has(PlantedBug::MissingMarkerIgnored) {
                 return self.fail(Reason::MissingMarker, &format!("{cause} the marker of a copied transaction"));
@@ -546,6 +548,10 @@ impl PartitionCopier {
                 let advice = "Keys that the source has deleted may remain here; delete the topic here to copy it again";
                 self.warning = Some(Problem::new(Reason::MayMissDeletions, format!("{cause} tombstones. {advice}")));
             }
+        }
+        if let Some(problem) = self.obstacle(log) {
+            (self.phase, self.problem) = (Phase::Blocked { is_asked: false }, Some(problem));
+            return self.pause(MIN_BACKOFF_MS, now);
         }
         (self.source_epoch, self.is_epoch_inferred) = (Some((batches.offsets().end, source_epoch)), false);
         self.unproven_due = None;
@@ -635,6 +641,12 @@ impl PartitionCopier {
         } else if log.log_start < self.unproven_end {
             "the source has deleted all records that are here, so none can be compared; the copy goes on once they are \
              deleted here too, in about ten seconds"
+        } else if self.warning.is_some()
+            && !self.rules.is_warning_stored
+            && !self.planted.has(PlantedBug::WarningNotAwaited)
+        {
+            // Once a batch follows, no later leader could find the reason for the warning again.
+            "the copy goes on once the controller has stored the warning MayMissDeletions, which takes a few seconds"
         } else {
             return None;
         };

@@ -20,6 +20,8 @@ pub enum PlantedBug {
     UnprovenRecordsKept,
     /// A leader whose last batch the source has compacted away continues without any other proof.
     CompactedHistoryBelieved,
+    /// A leader appends behind records that it could not compare before the metadata has its warning.
+    WarningNotAwaited,
     /// A partition reaches the sync point with the first high watermark of a new leader of the source.
     LowHighWatermarkBelieved,
     /// A partition reaches the sync point with responses of a leader that no other broker of the source has confirmed since.
@@ -34,6 +36,12 @@ pub enum PlantedBug {
     GroupsAheadOfSyncPoint,
     /// The offsets of groups are read without `require_stable`.
     UnstableOffsetsCopied,
+    /// The start offsets of share groups are not copied.
+    ShareGroupsNotCopied,
+    /// The planner does not add the source's new partitions.
+    NewPartitionsIgnored,
+    /// The planner copies a topic's settings only when it creates the topic.
+    NewSettingsIgnored,
     /// A promotion ends without waiting for the source's newest records.
     PromotionWithoutWaiting,
     /// A promotion ends without a last copy of the groups.

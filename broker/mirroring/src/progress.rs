@@ -194,7 +194,7 @@ impl Progress {
             let all = |holds: &dyn Fn(&PartitionReport) -> bool| {
                 self.reports_of(topic).all(|report| report.is_some_and(holds))
             };
-            let failures = self.new_failures(topic, mirrored);
+            let (failures, warned) = (self.new_failures(topic, mirrored), self.new_warnings(topic, mirrored));
             match mirrored.state {
                 MirrorState::Checking(MirrorCheck::Empty | MirrorCheck::Reuse) if !failures.is_empty() => {
                     steps.push(MirrorStep::EndCheck { topic: id, leader_epochs, has_passed: false });
@@ -202,6 +202,7 @@ impl Progress {
                 _ if !failures.is_empty() => {
                     steps.push(MirrorStep::StoreFailures { topic: id, leader_epochs, failures });
                 }
+                _ if !warned.is_empty() => steps.push(MirrorStep::StoreWarnings { topic: id, partitions: warned }),
                 MirrorState::Checking(_) if all(&|report| report.has_passed_check) => {
                     steps.push(MirrorStep::EndCheck { topic: id, leader_epochs, has_passed: true });
                 }
@@ -290,6 +291,14 @@ impl Progress {
             .filter(|(index, _)| !mirrored.failures.contains_key(index))
             .map(|(index, reason)| (index, reason.name()))
             .collect()
+    }
+
+    /// The partitions whose leaders wait for the metadata to say that they may miss deletions.
+    fn new_warnings(&self, topic: &TopicImage, mirrored: &MirroredTopic) -> BTreeSet<i32> {
+        let warned = (0..)
+            .zip(self.reports_of(topic))
+            .filter(|(_, report)| report.is_some_and(|report| report.may_miss_deletions));
+        warned.map(|(index, _)| index).filter(|index| !mirrored.may_miss_deletions.contains(index)).collect()
     }
 
     fn has_all_partitions(&self, topic: &TopicImage) -> bool {

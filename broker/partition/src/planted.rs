@@ -94,6 +94,8 @@ pub enum PlantedBug {
     MirrorEndWithoutClearing,
     /// That leader does not abort the source's open transactions, so their records look committed.
     MirrorEndWithoutAborts,
+    /// Only that leader appends the ending, although a later one may lack it.
+    MirrorEndNotRepeated,
     /// The download of a mirrored partition ends the source's open transactions, at offsets that the source uses.
     MirrorDownloadWritesMarkers,
 }

@@ -223,7 +223,7 @@ impl<'a, 'b> LocalSettings<'a, 'b> {
             settings.cleanup = CleanupPolicy { delete: false, compact: true };
         } else if of_broker.is_retention_paused {
             pause_retention(&mut settings);
-        } else if topic.is_mirrored() {
+        } else if topic.is_mirrored() && !planted.has(PlantedBug::MirrorAppliesRetention) {
             // The mirror deletes records after the source has done so.
             lift_retention(&mut settings);
         }

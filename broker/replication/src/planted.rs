@@ -30,6 +30,8 @@ pub enum PlantedBug {
     SkippedRecordsTakenForDeleted,
     /// A start drops the high watermark of a log that has lost its topic id.
     HighWatermarkLostWithTopicId,
+    /// A mirrored topic applies the source's retention by itself.
+    MirrorAppliesRetention,
 }
 
 /// The planted bug that is switched on, if any.

@@ -155,7 +155,9 @@ pub(super) async fn promote(client: &mut Client, output: Output, arguments: Prom
             Some(format!("Some offsets of group {} were not copied: {}", group.name, group.not_copied.as_ref()?))
         });
         let lines: String = promoted.iter().map(|topic| promoted_line(&after, topic)).collect();
-        lines + &output::notes(&not_copied.collect::<Vec<_>>())
+        let warnings =
+            promoted.iter().flat_map(|topic| topic.problems.iter().map(|problem| text::problem(Some(topic), problem)));
+        lines + &output::notes(&not_copied.chain(warnings).collect::<Vec<_>>())
     })
 }
 

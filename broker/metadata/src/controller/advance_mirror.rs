@@ -5,11 +5,12 @@
 //! The planner works with older metadata than the controller, and with values from an untrusted source. So each step is
 //! checked again here, and a report counts only in the leader epochs in which the leaders have made it.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use odradek_model::{
-    LeaderEpoch, MirrorId, Offset, Timestamp, TopicId, TopicName, TopicOverrides, TopicSettings, mirror_account,
+    Account, LeaderEpoch, MirrorId, Offset, Timestamp, TopicId, TopicName, TopicOverrides, TopicSettings,
+    mirror_account,
 };
 
 use super::capacity::Headroom;
@@ -78,6 +79,8 @@ pub enum MirrorStep {
     EndPromotion { topic: TopicId, leader_epochs: Vec<LeaderEpoch>, ends: Vec<Offset> },
     /// Adds to [`MirroredTopic::failures`]. No limit rejects it, since it has at most a short name for each partition.
     StoreFailures { topic: TopicId, leader_epochs: Vec<LeaderEpoch>, failures: BTreeMap<i32, String> },
+    /// Adds to [`MirroredTopic::may_miss_deletions`]. No limit rejects it, and a former leader's warning counts too.
+    StoreWarnings { topic: TopicId, partitions: BTreeSet<i32> },
     /// Stores the mirror's sync point, and that these topics have reached it.
     StoreSyncPoint { at_ms: Timestamp, topics: Vec<TopicId> },
 }
@@ -176,6 +179,11 @@ impl StepContext<'_> {
                 new.failures.extend(failures.clone());
                 Ok(vec![new.record(topic.id)])
             }
+            MirrorStep::StoreWarnings { topic, partitions } => {
+                let (topic, old) = self.own_topic(*topic)?;
+                let may_miss_deletions = &old.may_miss_deletions | partitions;
+                Ok(vec![MirroredTopic { may_miss_deletions, ..old.clone() }.record(topic.id)])
+            }
             MirrorStep::StoreSyncPoint { at_ms, topics } => {
                 let mirror_id = Bytes::copy_from_slice(self.mirror.id.0.as_bytes());
                 let topic_ids = topics.iter().flat_map(|id| id.0.into_bytes()).collect();
@@ -216,6 +224,7 @@ impl StepContext<'_> {
             ends: Vec::new(),
             ended_epochs: Vec::new(),
             failures: BTreeMap::new(),
+            may_miss_deletions: BTreeSet::new(),
         })
     }
 
@@ -229,8 +238,9 @@ impl StepContext<'_> {
         let topic_defaults = defaults_with(&self.settings.topic_defaults, &state.settings);
         let settings = ControllerSettings { topic_defaults, ..self.settings.clone() };
         let command = CreateTopics { topics: vec![topic], validate_only: false, placement_seed };
-        let Decision { mut records, reply } =
-            create_topics::decide(self.image, &settings, &mirror_account(&self.mirror.name), &command);
+        let has_account = !settings.planted.has(PlantedBug::MirrorWithoutAccount);
+        let account = if has_account { mirror_account(&self.mirror.name) } else { Account::COMMON };
+        let Decision { mut records, reply } = create_topics::decide(self.image, &settings, &account, &command);
         for (_, outcome) in reply {
             outcome.map_err(|error| error.to_string())?;
         }
@@ -261,6 +271,7 @@ impl StepContext<'_> {
                 state: MirrorState::Checking(self.first_check(topic)?),
                 earlier_settings: old.map_or_default(|old| old.applied_settings().clone()),
                 ended_epochs: old.map_or_default(|old| old.ended_epochs.clone()),
+                may_miss_deletions: old.map_or_default(|old| old.may_miss_deletions.clone()),
                 ..first
             },
         };

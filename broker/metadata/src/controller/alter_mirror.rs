@@ -49,7 +49,7 @@ pub enum MirrorChange {
         /// `None` keeps the stored credentials, which is possible only for the same source.
         credentials: Option<Bytes>,
     },
-    /// Pauses or resumes the mirror.
+    /// Pauses or resumes the mirror. A pause also clears [`MirroredTopic::may_miss_deletions`].
     SetPaused(bool),
     /// Deletes the mirror. Its topics stay read-only until a failover, or until another mirror continues them.
     Delete,
@@ -188,8 +188,15 @@ impl<'a> Request<'a> {
             !spec.topics.matches_topic(&topic.name)
                 || (needs_reuse && !spec.reuse.iter().any(|name| name == topic.name.as_str()))
         };
-        let waiting = self.topics_of(old).filter(|(_, mirrored)| is_waiting(mirrored.state));
-        Ok(first_batch(waiting.filter(is_dropped).map(release).chain([last])))
+        let is_being_paused = spec.is_paused && !old.spec.is_paused;
+        let changes = self.topics_of(old).filter_map(|(topic, mirrored)| {
+            if is_waiting(mirrored.state) && is_dropped(&(topic, mirrored)) {
+                return Some(release((topic, mirrored)));
+            }
+            let dismissed = || MirroredTopic { may_miss_deletions: BTreeSet::new(), ..mirrored.clone() };
+            (is_being_paused && !mirrored.may_miss_deletions.is_empty()).then(|| vec![dismissed().record(topic.id)])
+        });
+        Ok(first_batch(changes.chain([last])))
     }
 
     /// The records that store valid settings, if the metadata has the capacity for them.
@@ -294,7 +301,8 @@ impl<'a> Request<'a> {
         }
         // The schema registry keeps its ids in a compacted topic, and skips the ids that a failover may have lost when it
         // sees the producer ids jump. The jump is in the same batch as the topic's end, so it cannot be missed.
-        let mut jump = Some(self.image.skip_lost_producer_ids());
+        let jumps = !self.settings.planted.has(PlantedBug::FailoverKeepsProducerIds);
+        let mut jump = jumps.then(|| self.image.skip_lost_producer_ids());
         let changes = selected.iter().filter(|(topic, _)| topic.is_mirrored()).map(|(topic, old)| {
             // A topic of a deleted namesake counts as ended by this mirror, which could otherwise take it back for `reuse`.
             let mirror = self.image.mirror(&self.command.name);

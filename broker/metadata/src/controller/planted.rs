@@ -56,6 +56,10 @@ pub enum PlantedBug {
     RestoredMirrorUnchecked,
     /// The report of a mirrored partition's former leader ends a check or a promotion.
     OutdatedMirrorReportAccepted,
+    /// The failover of a compacted topic lets the schema registry give out ids again that the source may have used.
+    FailoverKeepsProducerIds,
+    /// The topics that a mirror creates count against the limits of the account that all others share.
+    MirrorWithoutAccount,
 }
 
 impl PlantedBug {
@@ -72,16 +76,8 @@ impl PlantedBug {
     /// The planted bugs that only a restore from the bucket shows.
     pub const OF_BACKUPS: [Self; 2] = [Self::RestoreKeepsEpochs, Self::DownloadedByOneReplica];
 
-    /// The planted bugs that only mirrors show.
-    pub const OF_MIRRORS: [Self; 4] = [
-        Self::MirrorEndKeepsEpoch,
-        Self::DeletedMirrorEndsTopics,
-        Self::RestoredMirrorUnchecked,
-        Self::OutdatedMirrorReportAccepted,
-    ];
-
-    /// All other planted bugs, except for the two of balancing, which have their own tests. The simulation of clusters
-    /// finds them.
+    /// All other planted bugs, except for those of balancing and of mirrors, which have their own tests. The simulation of
+    /// clusters finds them.
     pub const ALL: [Self; 10] = [
         Self::ElrKeepsUnprovenReplicas,
         Self::StopProofNotChecked,

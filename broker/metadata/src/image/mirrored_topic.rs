@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 //! The state of a topic that a mirror copies or has copied (docs/protocol/mirrors.md).
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use odradek_model::{LeaderEpoch, MirrorId, Offset, Timestamp, TopicId, TopicOverrides};
@@ -105,6 +105,9 @@ pub struct MirroredTopic {
     /// The partitions that have stopped permanently, each with the name of its reason. A later leader could not find the reason again
     /// once the source has deleted the batch that shows it. The end of mirroring clears the list.
     pub failures: BTreeMap<i32, String>,
+    /// The partitions that may have keys that the source no longer has. They stay listed after the end of mirroring, until an
+    /// administrator pauses the mirror.
+    pub may_miss_deletions: BTreeSet<i32>,
 }
 
 impl MirroredTopic {
@@ -138,6 +141,7 @@ impl MirroredTopic {
             ends: self.ends.clone(),
             ended_epochs: self.ended_epochs.clone(),
             failures: self.failures.clone(),
+            may_miss_deletions: self.may_miss_deletions.iter().copied().collect(),
         })
     }
 
@@ -158,6 +162,7 @@ impl MirroredTopic {
             ends: record.ends.clone(),
             ended_epochs: record.ended_epochs.clone(),
             failures: record.failures.clone(),
+            may_miss_deletions: record.may_miss_deletions.iter().copied().collect(),
         })
     }
 }

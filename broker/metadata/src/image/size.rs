@@ -189,7 +189,9 @@ pub(super) fn mirrored_topic_size(mirror: Option<&MirroredTopic>) -> usize {
     let Some(mirror) = mirror else { return 0 };
     let settings = mirror.settings.iter().chain(&mirror.earlier_settings);
     let settings: usize = settings.map(|(name, value)| setting_size(name, value)).sum();
-    let lists = size_of_val(mirror.ends.as_slice()) + size_of_val(mirror.ended_epochs.as_slice());
+    let lists = size_of_val(mirror.ends.as_slice())
+        + size_of_val(mirror.ended_epochs.as_slice())
+        + size_of::<i32>() * mirror.may_miss_deletions.len();
     let failures: usize = mirror.failures.values().map(|reason| setting_size("", reason)).sum();
     MIRRORED_TOPIC_BYTES + mirror.mirror_name.len() + mirror.source_cluster_id.len() + settings + lists + failures
 }

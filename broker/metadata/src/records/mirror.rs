@@ -93,6 +93,8 @@ pub struct MirroredTopicRecord {
     pub ended_epochs: Vec<i32>,
     #[prost(btree_map = "sfixed32, string", tag = "14")]
     pub failures: BTreeMap<i32, String>,
+    #[prost(sfixed32, repeated, tag = "15")]
+    pub may_miss_deletions: Vec<i32>,
 }
 
 /// Kind 33. Stores the sync point of a mirror and of its topics. This happens regularly, so it takes only 16 bytes for

@@ -214,6 +214,7 @@ fn mirrored_topic() -> MirroredTopicRecord {
         ends: vec![4],
         ended_epochs: vec![5],
         failures: [(1, "Diverged".to_owned())].into(),
+        may_miss_deletions: vec![2],
     }
 }
 

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use odradek_metadata::{Image, MirrorEnd, MirrorImage, MirrorState, MirrorStep};
 use odradek_mirroring::{
-    Listing, Problem, Reason, SourceTopic, TopicAction, copied_settings, copied_topics, topic_action,
+    Listing, PlantedBug, Problem, Reason, SourceTopic, TopicAction, copied_settings, copied_topics, topic_action,
 };
 use odradek_model::{MIRROR_SOURCE_SETTING, MirrorId, MirrorSpec, MonotonicTime, TopicId, TopicName, TopicOverrides};
 use odradek_wire::Text;
@@ -142,7 +142,10 @@ impl Planner {
                     problems.extend(
                         memory.settings.get(&topic).and_then(|(_, problem)| Some((name.to_owned(), problem.clone()?))),
                     );
-                    Ok(step)
+                    Ok(step.filter(|step| match step {
+                        MirrorStep::Grow { .. } => !self.context.planted.has(PlantedBug::NewPartitionsIgnored),
+                        _ => !self.context.planted.has(PlantedBug::NewSettingsIgnored),
+                    }))
                 }
                 (TopicAction::Skip(problem), _) | (_, Some(Err(problem))) => Err(problem),
                 (_, Some(Ok(described))) if described.is_from_here => Err(from_here()),

@@ -167,6 +167,7 @@ impl Planner {
                 }
             }
         }
+        let with_shares = with_shares && !self.context.planted.has(PlantedBug::ShareGroupsNotCopied);
         for names in shares.chunks(MAX_REQUESTED_GROUPS).filter(|_| with_shares) {
             let all_topics =
                 |name: &Text| DescribeShareGroupOffsetsRequestGroup { group_id: name.clone(), topics: None };

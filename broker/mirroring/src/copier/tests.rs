@@ -35,6 +35,7 @@ impl Leader {
             synced_ms: None,
             deletion_delay_ms: DELAY_MS,
             failure: None,
+            is_warning_stored: false,
         };
         let log = LocalLog {
             log_end: 2,
@@ -311,6 +312,21 @@ fn a_late_gap_is_reported_and_stops_an_open_transaction() {
         let mut leader = Leader::verified();
         (leader.now.0, leader.log.open_transactions) = (age_ms, open_transactions);
         leader.respond(&batch(6, "b"), 8);
-        assert_eq!(leader.copier.problems().next().map(|problem| problem.reason), expected);
+        assert_eq!(leader.copier.problems().last().map(|problem| problem.reason), expected);
     }
+}
+
+#[test]
+fn nothing_is_appended_until_a_warning_is_stored() {
+    let mut leader = Leader::verified();
+    leader.now.0 = TOMBSTONE_RETENTION_MS + 1;
+    leader.respond(&batch(6, "b"), 8);
+    assert_eq!(leader.reasons(), [Reason::Blocked, Reason::MayMissDeletions]);
+    assert!(leader.report().may_miss_deletions);
+
+    leader.copier.set_rules(CopyRules { is_warning_stored: true, ..leader.copier.rules.clone() });
+    leader.now = leader.copier.next_wake_up().unwrap();
+    assert_eq!(leader.action(), None);
+    leader.respond(&batch(6, "b"), 8);
+    assert!(matches!(leader.action(), Some(CopierAction::Append(_))));
 }

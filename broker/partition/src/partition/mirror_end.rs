@@ -34,6 +34,9 @@ impl Partition {
         let Some(ended_epoch) = leadership.ended_epoch.filter(|_| leadership.input == LeaderInput::Producers) else {
             return false;
         };
+        if self.planted.has(PlantedBug::MirrorEndNotRepeated) && leadership.leader_epoch > ended_epoch {
+            return false;
+        }
         if self.last_batch_epoch() < Some(ended_epoch) {
             return true;
         }

@@ -31,7 +31,6 @@ fn set_state(cluster: &Cluster, state: i32, leader_epoch: LeaderEpoch) {
         source_topic_id: vec![2; 16].into(),
         state,
         ended_epochs: Vec::from_iter((state == FAILED_OVER).then_some(leader_epoch)),
-        failures: [].into(),
         ..MirroredTopicRecord::default()
     };
     let mut records = vec![mirrored.into()];

@@ -365,6 +365,20 @@ fn the_report_of_a_former_leader_ends_no_promotion() {
 }
 
 #[test]
+fn a_warning_outlasts_the_end_of_mirroring_and_only_a_pause_clears_it() {
+    let mut cluster = with_mirrored_topic();
+    let topic = cluster.image.topic("t").unwrap().id;
+    for partition in [1, 0] {
+        cluster.step(MirrorStep::StoreWarnings { topic, partitions: [partition].into() }).unwrap();
+    }
+    assert!(cluster.changes(update(spec(&["t", "other"], &[]))));
+    assert!(cluster.changes(failover(&[])));
+    assert_eq!(cluster.mirrored("t").may_miss_deletions, [0, 1].into());
+    assert!(cluster.changes(MirrorChange::SetPaused(true)));
+    assert!(cluster.mirrored("t").may_miss_deletions.is_empty());
+}
+
+#[test]
 fn no_topic_is_promoted_unless_all_of_them_can_be() {
     let mut cluster = with_mirrored_topic();
     cluster.topic("local", &[&[1]], &[]);
