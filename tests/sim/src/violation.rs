@@ -348,6 +348,8 @@ pub enum ViolationKind {
     FailureWithoutCause,
     /// After the faults, a mirror neither catches up nor reports a failure, or its end is not completed.
     MirrorStuck,
+    /// A topic that a mirror has created belongs to another account than the mirror's.
+    MirrorNotCharged,
 
     // === the schema registry ===
     /// One id was given to two schemas.

@@ -198,6 +198,17 @@ impl Source {
         self.compacted.contains(&key.topic)
     }
 
+    /// The effective settings of a topic.
+    pub(super) fn settings(&self, is_compacted: bool) -> [(&'static str, String); 4] {
+        let is_short = self.profile.has_short_retention && self.now < self.faults_end;
+        [
+            ("cleanup.policy", if is_compacted { "compact" } else { "delete" }.to_owned()),
+            ("delete.retention.ms", self.tombstone_retention_ms.to_string()),
+            ("retention.bytes", "-1".to_owned()),
+            ("retention.ms", if is_short { "1" } else { "-1" }.to_owned()),
+        ]
+    }
+
     /// When the application's offset for a partition of the input has first been at least this high.
     pub(super) fn first_committed_at(&self, partition: i32, offset: Offset) -> Option<u64> {
         self.commits

@@ -5,11 +5,13 @@
 use odradek_metadata::PlantedBug as Controller;
 use odradek_mirroring::PlantedBug as Mirror;
 use odradek_partition::PlantedBug as Partition;
+use odradek_replication::PlantedBug as Replication;
 use odradek_sim::Happening;
 use odradek_sim::ViolationKind::{
     CommittedRecordLost, CopiedIntoWritableTopic, CopyDeletedEarly, CopyHasGap, FailureWithoutCause,
-    ForeignRecordCopied, HangingTransaction, HistoriesMixed, MirrorStuck, MirrorWritable, PromotionLostOffsets,
-    PromotionLostRecords, SourceProducerKept, SyncPointTooLate, WorkSkipped, WrongOutcomeCopied, WrongTopicReused,
+    ForeignRecordCopied, HangingTransaction, HistoriesMixed, MirrorNotCharged, MirrorStuck, MirrorWritable,
+    ProducerIdReused, PromotionLostOffsets, PromotionLostRecords, SourceProducerKept, SyncPointTooLate, WorkSkipped,
+    WrongOutcomeCopied, WrongTopicReused,
 };
 use odradek_sim::cluster::{Emphasis, MirrorEnding, MirrorProfile, Planted, Profile, ReusedTopic, run};
 
@@ -69,6 +71,19 @@ fn every_planted_bug_about_a_changed_source_is_found() {
         Mirror::CompactedHistoryBelieved,
         &[HistoriesMixed, HangingTransaction, WrongOutcomeCopied],
     );
+    find(|mirror| MirrorProfile { restores: 20, outages: 12, ..mirror }, Mirror::WarningNotAwaited, &[HistoriesMixed]);
+}
+
+#[test]
+#[ignore = "minutes: make sim-mistakes"]
+fn every_planted_bug_about_topics_and_settings_is_found() {
+    let bugs: &[(Planted, Expected)] = &[
+        (Planted::Mirror(Mirror::NewPartitionsIgnored), &[MirrorStuck]),
+        (Planted::Mirror(Mirror::NewSettingsIgnored), &[MirrorStuck]),
+        (Planted::Replication(Replication::MirrorAppliesRetention), &[CopyDeletedEarly]),
+        (Planted::Controller(Controller::MirrorWithoutAccount), &[MirrorNotCharged]),
+    ];
+    find_planted_bugs(|mirror| MirrorProfile { has_short_retention: true, ends_after_ms: None, ..mirror }, bugs);
 }
 
 #[test]
@@ -115,6 +130,8 @@ fn every_planted_bug_about_the_sync_point_and_promotions_is_found() {
         ..mirror
     };
     find_planted_bugs(with_late_markers, bugs);
+    let bug = (Planted::Mirror(Mirror::ShareGroupsNotCopied), &[PromotionLostOffsets, MirrorStuck] as Expected);
+    find_planted_bugs(|mirror| MirrorProfile { has_share_group: true, has_old_versions: false, ..mirror }, &[bug]);
     let bug = (Planted::Mirror(Mirror::UnstableOffsetsCopied), &[PromotionLostOffsets] as Expected);
     find_planted_bugs(
         |mirror| MirrorProfile {
@@ -136,6 +153,7 @@ fn every_planted_bug_about_the_beginning_and_the_end_is_found() {
         (Planted::Partition(Partition::MirrorEndWithoutAborts), &[WrongOutcomeCopied, HangingTransaction]),
         (Planted::Controller(Controller::MirrorEndKeepsEpoch), &[MirrorWritable, CopiedIntoWritableTopic, MirrorStuck]),
         (Planted::Controller(Controller::DeletedMirrorEndsTopics), &[MirrorWritable]),
+        (Planted::Controller(Controller::FailoverKeepsProducerIds), &[ProducerIdReused]),
     ];
     let with_failover = |mirror| MirrorProfile {
         ending: MirrorEnding::Failover,
@@ -144,6 +162,24 @@ fn every_planted_bug_about_the_beginning_and_the_end_is_found() {
         ..mirror
     };
     find_planted_bugs(with_failover, bugs);
+}
+
+#[test]
+#[ignore = "minutes: make sim-mistakes"]
+fn every_planted_bug_about_a_lost_ending_is_found() {
+    let expected: Expected = &[SourceProducerKept, CommittedRecordLost, WrongOutcomeCopied, HangingTransaction];
+    let profile_of = |seed, bug, is_planted: bool| {
+        let profile = Profile::with_mirror(seed, Emphasis::Restarts);
+        let (ending, ends_after_ms) = (MirrorEnding::Failover, Some(8_000));
+        let mirror =
+            profile.mirror.map(|mirror| MirrorProfile { ending, ends_after_ms, ..mirror.without_source_faults() });
+        Profile { planted: is_planted.then_some(bug), mirror, ..profile }
+    };
+    crate::histories::find_planted_bugs(
+        [(Planted::Partition(Partition::MirrorEndNotRepeated), expected)],
+        profile_of,
+        run,
+    );
 }
 
 #[test]

@@ -9,7 +9,7 @@
 //! - No acknowledged record of a local producer is lost.
 //!
 //! A compacted topic may keep records that the source has lost, but only if the source's cleaner has removed all values that it had
-//! at those offsets instead. No consumer can tell that from ordinary compaction.
+//! at those offsets instead. No consumer can tell that from ordinary compaction, so the metadata must have a warning by then.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -84,6 +84,8 @@ pub(in crate::cluster) struct CopyChecker {
     writable_epochs: BTreeSet<LeaderEpoch>,
     /// A promotion follows the source's log start without the delay.
     pub(in crate::cluster) was_promoting: bool,
+    /// Whether the metadata has said that the partition may keep keys that the source no longer has.
+    pub(in crate::cluster) was_warned: bool,
     /// The offsets of the copied records in the last check, from the highest log start so far on.
     copied: Vec<Offset>,
     highest_start: Offset,
@@ -105,6 +107,7 @@ impl CopyChecker {
             read_only_epochs: BTreeSet::new(),
             writable_epochs: BTreeSet::new(),
             was_promoting: false,
+            was_warned: false,
             copied: Vec::new(),
             highest_start: 0,
             acknowledged: BTreeMap::new(),
@@ -119,7 +122,8 @@ impl CopyChecker {
 
     /// The log returns to an earlier state. If the backup lacks the partition, the mirror adds it again with the same leader epochs.
     pub(in crate::cluster) fn restore(&mut self) {
-        *self = Self { is_restored: true, lost_keys: self.lost_keys.take(), ..Self::new(self.source_key) };
+        let (lost_keys, was_warned) = (self.lost_keys.take(), self.was_warned);
+        *self = Self { is_restored: true, lost_keys, was_warned, ..Self::new(self.source_key) };
     }
 
     /// Whether the log has held records of two histories.
@@ -160,7 +164,8 @@ impl CopyChecker {
                     batch.has_value && batch.offsets.end > log_start && batch.offsets.start <= item.offset
                 };
                 let mut replacements = later.iter().filter(|id| earlier.binary_search(id).is_err());
-                if !source.is_compacted(self.source_key) || replacements.any(|id| is_evidence(&history[*id])) {
+                let may_be_mixed = source.is_compacted(self.source_key) && self.was_warned;
+                if !may_be_mixed || replacements.any(|id| is_evidence(&history[*id])) {
                     let reason =
                         format!("the records after offset {} come from another history of the source", item.offset);
                     return Err(Violation::new(ViolationKind::HistoriesMixed, reason));

@@ -50,6 +50,9 @@ pub struct MirrorProfile {
     /// Whether the source's Metadata responses lack the leader epochs. Only `diverging_epoch` then reveals that a broker has been elected
     /// again with a shorter log. Nothing would reveal a lagging leader or a broker that is cut off, so such a source has neither.
     pub hides_leader_epochs: bool,
+    /// Whether the source reports a retention of one millisecond until the faults end. It deletes nothing because of that, so the copy
+    /// must not either. The mirror must not end before it has copied the later value.
+    pub has_short_retention: bool,
     /// The longest time between the decision about a transaction and each of its markers.
     pub marker_delay_ms: u64,
     /// Whether a new leader at the source reports an old high watermark for a while.
@@ -153,6 +156,7 @@ impl MirrorProfile {
             has_share_group: !has_old_versions && random.per_mille(250),
             has_old_versions,
             has_sessions: random.per_mille(700),
+            has_short_retention: false,
             marker_delay_ms: random.pick(&[100, 600, 2_500]),
             has_lagging_leaders: !hides_leader_epochs && random.per_mille(400),
             commits_during_reads: random.pick(&[0, 100, 400]),

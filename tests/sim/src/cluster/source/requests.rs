@@ -148,14 +148,9 @@ impl View<'_> {
     }
 
     fn describe_settings(&self, resource: &DescribeConfigsResource) -> DescribeConfigsResult {
-        let (name, retention_ms) = (&resource.resource_name, self.source.tombstone_retention_ms.to_string());
+        let name = &resource.resource_name;
         let is_compacted = self.find_topic(name).is_ok_and(|topic| self.compacted.contains(&topic.id));
-        let settings = [
-            ("cleanup.policy", if is_compacted { "compact" } else { "delete" }),
-            ("delete.retention.ms", &retention_ms),
-            ("retention.bytes", "-1"),
-            ("retention.ms", "-1"),
-        ];
+        let settings = self.source.settings(is_compacted);
         let error_code = self.find_topic(name).map_or_else(ErrorCode::code, |_| 0);
         let configs =
             settings.into_iter().filter(|_| error_code == 0).map(|(name, value)| DescribeConfigsResourceResult {

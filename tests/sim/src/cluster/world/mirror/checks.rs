@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use odradek_metadata::{Image, MirrorCheck, MirrorEnd, MirrorState, TopicImage};
-use odradek_model::{BrokerId, TopicIdPartition};
+use odradek_model::{BrokerId, TopicIdPartition, mirror_account};
 use odradek_partition::Partition;
 use odradek_wire::messages::{MirrorDescription, MirrorProblem};
 
@@ -26,6 +26,7 @@ impl World {
             if state != earlier {
                 self.sim.trace(|| format!("  mirror: {} ({}) is {state:?}", topic.name, topic.id));
                 self.check_state_change(topic, earlier, state);
+                self.check_side_effects(topic, earlier, before);
             }
             let Some(mirrored) = &topic.mirror else { continue };
             for (index, partition) in (0..).zip(&topic.partitions) {
@@ -36,6 +37,7 @@ impl World {
                     let checker = self.mirror.checkers.entry(key).or_insert_with(|| CopyChecker::new(source_key));
                     checker.note_epoch(partition.leader_epoch, mirrored.state.is_read_only());
                     checker.was_promoting |= mirrored.state == MirrorState::Promoting;
+                    checker.was_warned |= mirrored.may_miss_deletions.contains(&index);
                 }
             }
         }
@@ -90,6 +92,24 @@ impl World {
         self.sim.tally.note(happening);
         if !is_allowed {
             self.sim.violate(kind, format!("{name} was {earlier:?}, and has become {state:?}"));
+        }
+    }
+
+    /// Checks what else has to change in the metadata when a topic enters its present state.
+    fn check_side_effects(&mut self, topic: &TopicImage, earlier: Option<MirrorState>, before: &Image) {
+        // The mirror always creates this topic itself. It stands for the compacted topic of a schema registry.
+        let Some(mirrored) = topic.mirror.as_ref().filter(|_| topic.name.as_str() == MirrorProfile::TABLE) else {
+            return;
+        };
+        if topic.account != mirror_account(NAME) {
+            self.sim.violate(ViolationKind::MirrorNotCharged, format!("{} belongs to {:?}", topic.name, topic.account));
+        }
+        if mirrored.state == MirrorState::Ended(MirrorEnd::FailedOver)
+            && earlier.is_some_and(MirrorState::is_read_only)
+            && self.newest_image.producer_id_jumps() == before.producer_id_jumps()
+        {
+            let reason = format!("the producer ids have not jumped with the failover of {}", topic.name);
+            self.sim.violate(ViolationKind::ProducerIdReused, reason);
         }
     }
 

@@ -121,7 +121,10 @@ impl World {
         for topic in self.source_topics().into_iter().filter(|topic| !stopped.iter().any(|name| name == topic)) {
             match self.state_of(topic) {
                 Some(MirrorState::Refused) if self.is_settled(topic) => {}
-                Some(MirrorState::Mirroring) => self.check_topic_complete(topic, false)?,
+                Some(MirrorState::Mirroring) => {
+                    self.check_topic_complete(topic, false)?;
+                    self.check_settings(topic)?;
+                }
                 state => return Err(format!("{topic} is {state:?}")),
             }
         }
@@ -130,6 +133,18 @@ impl World {
         }
         self.sim.tally.note(Happening::MirrorCaughtUp);
         Ok(())
+    }
+
+    /// The copied settings apply after the end, when older ones could delete records that the source would have kept.
+    fn check_settings(&self, topic: &str) -> Result<(), String> {
+        let mirrored = self.newest_image.topic(topic).and_then(|topic| topic.mirror.as_ref()).ok_or("not mirrored")?;
+        let source = self.mirror.source();
+        let source = source.lock();
+        let original = source.settings(source.keys_of(topic).into_iter().any(|key| source.is_compacted(key)));
+        match original.into_iter().find(|(name, value)| mirrored.settings.get(*name) != Some(value)) {
+            Some((name, value)) => Err(format!("{topic} lacks the source's setting {name}={value}")),
+            None => Ok(()),
+        }
     }
 
     /// After the end of a mirror, nothing brings back the records that this cluster has lost.
