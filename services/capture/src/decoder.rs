@@ -2,7 +2,8 @@
 //! Finds out how a record becomes a row, and caches the schemas and plans for that.
 //!
 //! A record is bad only on proof. If the registry does not know an id, that is proof only for the records that were in the
-//! topic before the lookup began, because a producer may register that id a moment later.
+//! topic before the lookup began, because a producer may register that id a moment later. An unclean election gives their offsets to
+//! newer records, so the leader epoch counts too.
 
 use std::borrow::Cow;
 use std::collections::btree_map::Entry;
@@ -13,7 +14,7 @@ use std::time::Duration;
 use odradek_capture_columns::{BadRecord, Columns, Plan, Planned, Source};
 use odradek_capture_iceberg::{Environment, Error};
 use odradek_client::ConsumedRecord;
-use odradek_model::Offset;
+use odradek_model::{LeaderEpoch, Offset};
 use odradek_records::{RecordPart, SchemaId};
 use odradek_registry_client::Frame;
 use odradek_registry_formats::Schema;
@@ -41,8 +42,8 @@ pub(crate) type Ends = BTreeMap<i32, Offset>;
 
 enum Known {
     Schema(Arc<Schema>),
-    /// The id was not registered when the topic had these ends.
-    Unknown(Arc<Ends>),
+    /// The id was not registered when each partition had this end, and a record of this leader epoch.
+    Unknown(Arc<BTreeMap<i32, (Offset, LeaderEpoch)>>),
     Unusable(String),
 }
 
@@ -89,11 +90,14 @@ impl Decoder {
         Frame::find(record, RecordPart::Value).filter(|_| self.format == ValueFormat::Registry)
     }
 
-    /// Whether the registry has to be asked about this id of the record at `offset`.
-    pub(crate) fn needs_lookup(&self, id: SchemaId, partition: i32, offset: Offset) -> bool {
+    /// Whether the registry has to be asked about this id of the record.
+    pub(crate) fn needs_lookup(&self, id: SchemaId, partition: i32, record: &ConsumedRecord<'_>) -> bool {
         match self.schemas.get(&id) {
             None => true,
-            Some(Known::Unknown(ends)) => ends.get(&partition).is_none_or(|end| offset >= *end),
+            Some(Known::Unknown(ends)) => ends.get(&partition).is_none_or(|&(end, epoch)| {
+                record.offset >= end
+                    || (record.leader_epoch > epoch && !self.planted.has(PlantedBug::UnknownIdOutlastsElection))
+            }),
             Some(Known::Schema(_) | Known::Unusable(_)) => false,
         }
     }
@@ -113,7 +117,7 @@ impl Decoder {
             (ValueFormat::Registry, Some(frame)) => frame,
         };
         let (id, payload) = (frame.id, frame.payload());
-        if self.needs_lookup(id, partition, record.offset) {
+        if self.needs_lookup(id, partition, record) {
             return Decision::LookUp;
         }
         let schema = match &self.schemas[&id] {
@@ -154,7 +158,7 @@ impl Decoder {
     /// `ends` must have been reported before this call.
     pub(crate) async fn look_up(
         &mut self,
-        Wanted { first, later }: &Wanted,
+        Wanted { first, later, epochs }: &Wanted,
         ends: &Ends,
         registry: &mut dyn SchemaLookup,
         environment: &dyn Environment,
@@ -162,7 +166,9 @@ impl Decoder {
         if self.bytes > MAX_CACHE_BYTES {
             self.forget_schemas();
         }
-        let ends = Arc::new(ends.clone());
+        let with_epoch =
+            |(partition, end): (&i32, &Offset)| (*partition, (*end, *epochs.get(partition).unwrap_or(&-1)));
+        let ends = Arc::new(ends.iter().map(with_epoch).collect());
         let mut ids: Vec<SchemaId> = first.iter().chain(later.difference(first)).take(MAX_LOOKUPS).copied().collect();
         // One id that the account may not read must not keep the records before it from their schemas.
         let mut failure = None;
@@ -207,4 +213,6 @@ pub(crate) struct Wanted {
     pub(crate) first: BTreeSet<SchemaId>,
     /// Up to [`MAX_LOOKUPS`] ids of the records behind them. Looking them up saves a fetch for each.
     pub(crate) later: BTreeSet<SchemaId>,
+    /// The leader epoch of the last record that was seen in each partition.
+    pub(crate) epochs: BTreeMap<i32, LeaderEpoch>,
 }

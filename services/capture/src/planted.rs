@@ -38,6 +38,8 @@ pub enum PlantedBug {
     UncertainRecordHasReturned,
     /// A log that contains the last record is trusted, even if the record before it differs.
     OnlyLastRecordCompared,
+    /// An id that was unknown also makes the records bad that have got the same offsets after an unclean election.
+    UnknownIdOutlastsElection,
 }
 
 /// The planted bug that is switched on, if any.

@@ -186,8 +186,8 @@ impl Intake<'_> {
         // A damaged batch is reported when the position has reached it.
         _ = fetched.for_each(|record| {
             let id = self.decoder.frame(&record).map(|frame| frame.id);
-            if let Some(id) = id.filter(|id| self.decoder.needs_lookup(*id, fetched.partition.partition, record.offset))
-            {
+            wanted.epochs.insert(fetched.partition.partition, record.leader_epoch);
+            if let Some(id) = id.filter(|id| self.decoder.needs_lookup(*id, fetched.partition.partition, &record)) {
                 if std::mem::take(&mut is_first) { &mut wanted.first } else { &mut wanted.later }.insert(id);
             }
             Ok::<_, Need>(if wanted.later.len() < MAX_LOOKUPS { quota.spend(&record) } else { ControlFlow::Break(()) })

@@ -155,7 +155,7 @@ fn each_planted_bug_is_found() {
         AbortedRecordsRead, ClaimNotChecked, ClaimNotCompleted, EachHoleIsCompaction, EpochWithoutHashTrusted,
         EpochsAlwaysTrusted, FailedLookupIsBadRecord, HoleIgnored, MissingLastRecordTrusted, NewConnectionNotChecked,
         NoMarker, OnlyLastEpoch, OnlyLastRecordCompared, ReturnedRecordIsNew, ScanIgnoresLogStart,
-        UncertainRecordHasReturned, UncertainRecordIsNew,
+        UncertainRecordHasReturned, UncertainRecordIsNew, UnknownIdOutlastsElection,
     };
     use odradek_capture_iceberg::PlantedBug::{
         DeletionAfterTimeout, MergeKeepsDeletedRows, OnlyProperty, OnlySummary, PositionNotCompared,
@@ -169,6 +169,7 @@ fn each_planted_bug_is_found() {
         (Bug::Table(SchemaWithoutSnapshot), Violation::WrongRow, 5815),
         (Bug::Writer(AbortedRecordsRead), Violation::Uncommitted, 6),
         (Bug::Writer(FailedLookupIsBadRecord), Violation::WronglyBad, 102),
+        (Bug::Writer(UnknownIdOutlastsElection), Violation::Lost, 249),
         (Bug::Writer(ClaimNotChecked), Violation::Repeated, 1302),
         (Bug::Writer(NoMarker), Violation::MissingFile, 390),
         (Bug::Writer(ClaimNotCompleted), Violation::Lost, 30),
