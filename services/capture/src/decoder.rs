@@ -63,6 +63,9 @@ pub(crate) struct Decoder {
     format: ValueFormat,
     schemas: BTreeMap<SchemaId, Known>,
     bytes: usize,
+    /// The highest leader epoch that each partition has shown before a lookup. A response has only the partitions of one leader, and a
+    /// lookup for them must not take the earlier answer away from the others.
+    epochs: BTreeMap<i32, LeaderEpoch>,
     /// By schema and by the index of the Protobuf message.
     plans: BTreeMap<(Option<SchemaId>, usize), Result<Plan, BadRecord>>,
     planted: Planted,
@@ -70,7 +73,7 @@ pub(crate) struct Decoder {
 
 impl Decoder {
     pub(crate) fn new(format: ValueFormat, planted: Planted) -> Self {
-        Self { format, schemas: BTreeMap::new(), bytes: 0, plans: BTreeMap::new(), planted }
+        Self { format, schemas: BTreeMap::new(), bytes: 0, epochs: BTreeMap::new(), plans: BTreeMap::new(), planted }
     }
 
     /// To be called whenever the table's columns may have changed.
@@ -82,6 +85,7 @@ impl Decoder {
     pub(crate) fn forget_schemas(&mut self) {
         self.plans.clear();
         self.schemas.clear();
+        self.epochs.clear();
         self.bytes = 0;
     }
 
@@ -166,8 +170,14 @@ impl Decoder {
         if self.bytes > MAX_CACHE_BYTES {
             self.forget_schemas();
         }
+        if self.planted.has(PlantedBug::LookupForgetsOtherLeaders) {
+            self.epochs.clear();
+        }
+        for (partition, epoch) in epochs {
+            self.epochs.entry(*partition).and_modify(|known| *known = *epoch.max(known)).or_insert(*epoch);
+        }
         let with_epoch =
-            |(partition, end): (&i32, &Offset)| (*partition, (*end, *epochs.get(partition).unwrap_or(&-1)));
+            |(partition, end): (&i32, &Offset)| (*partition, (*end, *self.epochs.get(partition).unwrap_or(&-1)));
         let ends = Arc::new(ends.iter().map(with_epoch).collect());
         let mut ids: Vec<SchemaId> = first.iter().chain(later.difference(first)).take(MAX_LOOKUPS).copied().collect();
         // One id that the account may not read must not keep the records before it from their schemas.
@@ -213,6 +223,6 @@ pub(crate) struct Wanted {
     pub(crate) first: BTreeSet<SchemaId>,
     /// Up to [`MAX_LOOKUPS`] ids of the records behind them. Looking them up saves a fetch for each.
     pub(crate) later: BTreeSet<SchemaId>,
-    /// The leader epoch of the last record that was seen in each partition.
+    /// The leader epoch of the last record that was seen in each of these partitions.
     pub(crate) epochs: BTreeMap<i32, LeaderEpoch>,
 }

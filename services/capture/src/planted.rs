@@ -40,6 +40,8 @@ pub enum PlantedBug {
     OnlyLastRecordCompared,
     /// An id that was unknown also makes the records bad that have got the same offsets after an unclean election.
     UnknownIdOutlastsElection,
+    /// An id counts as unknown only in the partitions of the last response, so the partitions of two leaders undo each other's lookups.
+    LookupForgetsOtherLeaders,
 }
 
 /// The planted bug that is switched on, if any.

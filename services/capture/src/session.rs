@@ -305,9 +305,6 @@ impl<'a> Session<'a> {
         // The response has been dropped, so that a slow registry or leader holds no memory that other tables need.
         stop.run_until_cancelled(self.resolve_doubts(round)).await;
         if !wanted.first.is_empty() {
-            for (partition, position) in &self.position.partitions {
-                wanted.epochs.entry(*partition).or_insert(position.leader_epoch.unwrap_or(-1));
-            }
             let Ports { schemas, environment, .. } = &mut self.context.ports;
             let lookups = self.decoder.look_up(&wanted, &self.ends, &mut **schemas, &**environment);
             match stop.run_until_cancelled(lookups).await {

@@ -102,10 +102,14 @@ impl Session<'_> {
                 locate(probe, position, planted).await?
             }
         };
-        // The user names the first record that the table lacks, so any earlier row may come from the lost log.
+        // The user names the first record that the table lacks, so any earlier row may come from the lost log. If only
+        // the records behind the position are in doubt, the rows before it are not.
         let (first_lost, mut located) = match located {
             Located::At(located) => (located.next_offset, located),
-            Located::Unknown => (0, ask_user(probe, position, doubt, &self.context.options).await?),
+            Located::Unknown => {
+                let chosen = ask_user(probe, position, doubt, &self.context.options).await?;
+                (if doubt == Doubt::MayHaveReturned { chosen.next_offset.min(position.next_offset) } else { 0 }, chosen)
+            }
         };
         located.lost.keep_epochs(self.context.options.limits.kept_epochs);
         let (from, to) = (position.next_offset, located.next_offset);
@@ -138,7 +142,9 @@ async fn ask_user(
     options: &TableOptions,
 ) -> Result<PartitionPosition, Error> {
     let (topic, partition, from) = (&options.topic, probe.partition, position.next_offset);
-    let highest = position.lost.end().max(from);
+    // The offsets above the log end may get new records before the user has acted, so no decision may skip them.
+    let log = probe.bounds().await?;
+    let highest = position.lost.end().max(from).min(log.end);
     let mut resumes = options.resumes.clone();
     resumes.retain(|resume| (resume.partition, resume.from) == (partition, from) && resume.to <= highest);
     // Lost records return where they were lost, so a table can stop at one offset twice and need another decision.
@@ -168,11 +174,10 @@ async fn ask_user(
     // Any of the stored epochs may have been lost. The user has spoken only about the records that the log contains now.
     let oldest = position.epochs.first().map_or(from, |oldest| oldest.first.offset);
     let mut lost = position.truncated(oldest.min(resume.to), None).lost;
-    let log = probe.bounds().await?;
-    lost.may_follow = log.end <= resume.to;
+    lost.may_follow = log.end == resume.to;
     lost.resumes.push((from, resume.to));
     // Without a last record, the writer would not notice another loss before it has read the next record.
-    let end = log.end.min(resume.to);
+    let end = resume.to;
     let last_record =
         probe.last_record(log.start.max(end - LAST_RECORD_WINDOW)..end).await?.map(|last| last.fingerprint);
     let divergences = position.divergences.saturating_add(1);

@@ -69,6 +69,26 @@ async fn lost_records_that_return_get_no_second_row_after_one_decision() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn the_advice_skips_no_offset_that_may_still_get_a_new_record() {
+    let mut world = World::new(KINDS[0]);
+    produce(&world, 0, 8, "a", 0);
+    let writer = world.start();
+    settle().await;
+    let original = entries(&world);
+    replace_log(&world, &original[..2], 1);
+    settle().await;
+    replace_log(&world, &original[..5], 2);
+    settle().await;
+    assert_stopped(writer, "before offset 5, pass --resume=orders:0:2=5;");
+
+    produce(&world, 2, 4, "new", 1);
+    world.options.resumes = vec![Resume { partition: 0, from: 2, to: 5 }];
+    let _writer = world.start();
+    settle().await;
+    assert_eq!(world.offsets(0).await, sorted([0..8, 5..9]));
+}
+
+#[tokio::test(start_paused = true)]
 async fn lost_records_that_are_sent_again_do_not_hide_the_records_between_them() {
     // The lost records are "abcd" at the offsets 1 to 4. The writer may or may not see the shorter log first.
     for (texts, sees_loss, from) in

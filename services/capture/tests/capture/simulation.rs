@@ -153,9 +153,9 @@ fn a_seed_determines_its_history() {
 fn each_planted_bug_is_found() {
     use odradek_capture::PlantedBug::{
         AbortedRecordsRead, ClaimNotChecked, ClaimNotCompleted, EachHoleIsCompaction, EpochWithoutHashTrusted,
-        EpochsAlwaysTrusted, FailedLookupIsBadRecord, HoleIgnored, MissingLastRecordTrusted, NewConnectionNotChecked,
-        NoMarker, OnlyLastEpoch, OnlyLastRecordCompared, ReturnedRecordIsNew, ScanIgnoresLogStart,
-        UncertainRecordHasReturned, UncertainRecordIsNew, UnknownIdOutlastsElection,
+        EpochsAlwaysTrusted, FailedLookupIsBadRecord, HoleIgnored, LookupForgetsOtherLeaders, MissingLastRecordTrusted,
+        NewConnectionNotChecked, NoMarker, OnlyLastEpoch, OnlyLastRecordCompared, ReturnedRecordIsNew,
+        ScanIgnoresLogStart, UncertainRecordHasReturned, UncertainRecordIsNew, UnknownIdOutlastsElection,
     };
     use odradek_capture_iceberg::PlantedBug::{
         DeletionAfterTimeout, MergeKeepsDeletedRows, OnlyProperty, OnlySummary, PositionNotCompared,
@@ -170,6 +170,7 @@ fn each_planted_bug_is_found() {
         (Bug::Writer(AbortedRecordsRead), Violation::Uncommitted, 6),
         (Bug::Writer(FailedLookupIsBadRecord), Violation::WronglyBad, 102),
         (Bug::Writer(UnknownIdOutlastsElection), Violation::Lost, 249),
+        (Bug::Writer(LookupForgetsOtherLeaders), Violation::Behind, 1033),
         (Bug::Writer(ClaimNotChecked), Violation::Repeated, 1302),
         (Bug::Writer(NoMarker), Violation::MissingFile, 390),
         (Bug::Writer(ClaimNotCompleted), Violation::Lost, 30),

@@ -20,7 +20,7 @@ pub(super) fn produce(world: &mut World, is_transactional: bool) {
 fn produce_to(world: &mut World, partition: usize, is_transactional: bool) {
     repeat(world, partition);
     let (now_ms, reuses_keys) = (world.journal.now_ms, world.profile.mode.is_latest());
-    let has_true_times = world.profile.compacts_restored_logs;
+    let (has_true_times, has_many_leaders) = (world.profile.compacts_restored_logs, world.profile.has_many_leaders);
     let (random, registered) = (&mut world.random, world.registered_ms.len() as i32);
     let contents: Vec<(i64, Value)> = (0..random.within(1, 3))
         .map(|_| {
@@ -34,6 +34,8 @@ fn produce_to(world: &mut World, partition: usize, is_transactional: bool) {
                 5 if registered < SCHEMA_COUNT => Value::Early(registered + 1),
                 6..=13 if reuses_keys => Value::Tombstone,
                 14 if reuses_keys => Value::WithoutKey,
+                // The partitions of several leaders then often wait for the same id.
+                15..=29 if has_many_leaders => Value::Undecodable(99),
                 _ => Value::Valid(random.within(1, registered.into()) as i32),
             };
             (timestamp_ms, value)

@@ -316,7 +316,14 @@ impl Source for Link {
         let respond = move |world: &mut World| {
             let mut reads = BTreeMap::new();
             world.processes[writer].connection = world.topic.connection;
-            for (&partition, &cursor) in &fetch.cursors {
+            let process = &mut world.processes[writer];
+            process.fetches += usize::from(fetch.cursors.len() > 1);
+            let (skipped, count) = if world.profile.has_many_leaders {
+                (process.fetches % fetch.cursors.len().max(1), 1)
+            } else {
+                (0, usize::MAX)
+            };
+            for (&partition, &cursor) in fetch.cursors.iter().skip(skipped).take(count) {
                 let read = if fetch.topic_id != world.topic.id() || world.is_down(Service::Leader(partition), writer) {
                     PartitionRead::Failed(Timeout.into())
                 } else {

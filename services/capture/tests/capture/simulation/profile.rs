@@ -75,6 +75,8 @@ pub(super) struct Profile {
     /// Compaction can remove all records whose hashes a position has. A restore then shows only in the stored epochs and in
     /// later timestamps, so these histories forget no epoch, and their timestamps ascend.
     pub(super) compacts_restored_logs: bool,
+    /// Whether each partition has a leader of its own, so that a response contains only one of them.
+    pub(super) has_many_leaders: bool,
     /// One of this many changes fails, and a fifth as many reads do.
     pub(super) failure_odds: i64,
     /// A writer is paused at one of this many awaits around a change, and is killed half as often.
@@ -158,6 +160,7 @@ impl Profile {
             duration_ms: random.within(30_000, 90_000),
             events,
             compacts_restored_logs,
+            has_many_leaders: seed / SEED_CYCLE % 10 == 3,
             failure_odds: random.pick(&[6, 15, 100]),
             pause_odds: random.pick(&[20, 60, 300]),
             bug: None,

@@ -61,6 +61,8 @@ pub(super) struct Process {
     pub(super) loaded: u64,
     /// The connection of its last fetch.
     pub(super) connection: u64,
+    /// How often it has fetched several partitions, which decides whose turn it is.
+    pub(super) fetches: usize,
 }
 
 pub(super) struct World {
