@@ -10,8 +10,8 @@ use odradek_sim::Happening;
 use odradek_sim::ViolationKind::{
     CommittedRecordLost, CopiedIntoWritableTopic, CopyDeletedEarly, CopyHasGap, FailureWithoutCause,
     ForeignRecordCopied, HangingTransaction, HistoriesMixed, MirrorNotCharged, MirrorStuck, MirrorWritable,
-    ProducerIdReused, PromotionLostOffsets, PromotionLostRecords, SourceProducerKept, SyncPointTooLate, WorkSkipped,
-    WrongOutcomeCopied, WrongTopicReused,
+    ProducerIdReused, PromotionLostOffsets, PromotionLostRecords, RetentionDeletedTooMuch, SourceProducerKept,
+    SyncPointTooLate, WorkSkipped, WrongOutcomeCopied, WrongTopicReused,
 };
 use odradek_sim::cluster::{Emphasis, MirrorEnding, MirrorProfile, Planted, Profile, ReusedTopic, run};
 
@@ -80,7 +80,7 @@ fn every_planted_bug_about_topics_and_settings_is_found() {
     let bugs: &[(Planted, Expected)] = &[
         (Planted::Mirror(Mirror::NewPartitionsIgnored), &[MirrorStuck]),
         (Planted::Mirror(Mirror::NewSettingsIgnored), &[MirrorStuck]),
-        (Planted::Replication(Replication::MirrorAppliesRetention), &[CopyDeletedEarly]),
+        (Planted::Replication(Replication::MirrorAppliesRetention), &[RetentionDeletedTooMuch]),
         (Planted::Controller(Controller::MirrorWithoutAccount), &[MirrorNotCharged]),
     ];
     find_planted_bugs(|mirror| MirrorProfile { has_short_retention: true, ends_after_ms: None, ..mirror }, bugs);
