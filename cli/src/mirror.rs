@@ -293,9 +293,15 @@ async fn try_source(client: &mut Client, spec: &MirrorSpec, credentials: &Source
 }
 
 async fn set_paused(client: &mut Client, output: Output, name: &str, is_paused: bool) -> Result<()> {
+    let before = find(client, name).await?;
     mirror::set_paused(client, name, is_paused).await?;
     let verb = if is_paused { "paused" } else { "resumed" };
-    output::print_result(output, &find(client, name).await?, |_| format!("{verb} mirror {name}\n"))
+    let cleared = text::missed_deletions(before.topics.iter().filter(|_| is_paused && !before.is_paused));
+    let cleared: Vec<_> =
+        cleared.iter().map(|warning| format!("The pause has cleared the warning about {warning}")).collect();
+    output::print_result(output, &find(client, name).await?, |_| {
+        format!("{verb} mirror {name}\n") + &output::notes(&cleared)
+    })
 }
 
 async fn delete(client: &mut Client, output: Output, name: &str, yes: bool) -> Result<()> {

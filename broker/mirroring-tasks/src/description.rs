@@ -80,7 +80,7 @@ fn stored_topic(mirror: Option<&MirrorImage>, topic: &TopicImage, mirrored: &Mir
             Some(wire_problem(&problem, *partition))
         });
     let warning = "compaction at the source has removed records before they were copied or compared, so keys that the source no \
-                   longer has may remain here. Pausing the mirror clears this warning";
+                   longer has may remain here";
     let warning = Problem::new(Reason::MayMissDeletions, warning);
     let warnings = mirrored.may_miss_deletions.iter().map(|partition| wire_problem(&warning, *partition));
     let is_mirroring = is_copied && matches!(mirrored.state, MirrorState::Mirroring | MirrorState::Promoting);

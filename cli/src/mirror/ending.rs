@@ -155,8 +155,7 @@ pub(super) async fn promote(client: &mut Client, output: Output, arguments: Prom
             Some(format!("Some offsets of group {} were not copied: {}", group.name, group.not_copied.as_ref()?))
         });
         let lines: String = promoted.iter().map(|topic| promoted_line(&after, topic)).collect();
-        let warnings =
-            promoted.iter().flat_map(|topic| topic.problems.iter().map(|problem| text::problem(Some(topic), problem)));
+        let warnings = text::missed_deletions(promoted.iter().copied());
         lines + &output::notes(&not_copied.chain(warnings).collect::<Vec<_>>())
     })
 }
@@ -294,6 +293,7 @@ pub(super) async fn failover(client: &mut Client, output: Output, arguments: Fai
             let table = output::table(["TOPIC", "PARTITION", "END"], rows);
             let _ = write!(text, "\nThe source's records from these offsets on were not copied:\n{table}");
         }
-        text + &output::notes(loss.as_slice())
+        let warnings = text::missed_deletions(read_only.iter().copied());
+        text + &output::notes(&loss.iter().cloned().chain(warnings).collect::<Vec<_>>())
     })
 }

@@ -3,7 +3,7 @@
 use std::fmt::Write as _;
 
 use odradek_admin::mirror::{MirrorProblemView, MirrorView, MirroredTopicView};
-use odradek_wire::messages::MirroredTopicDescription;
+use odradek_wire::messages::{MirrorProblem, MirroredTopicDescription};
 
 use crate::output::{self, joined, or_dash};
 
@@ -23,6 +23,15 @@ pub(super) fn problem(topic: Option<&MirroredTopicView>, problem: &MirrorProblem
         (Some(topic), None) => format!("topic {}: {}", topic.name, problem.message),
         (None, _) => problem.message.clone(),
     }
+}
+
+/// A line for each partition of these topics that may have keys that the source no longer has.
+pub(super) fn missed_deletions<'a>(topics: impl Iterator<Item = &'a MirroredTopicView>) -> Vec<String> {
+    let lines = |topic: &'a MirroredTopicView| {
+        let warnings = topic.problems.iter().filter(|found| found.reason == MirrorProblem::MAY_MISS_DELETIONS);
+        warnings.map(move |warning| problem(Some(topic), warning))
+    };
+    topics.flat_map(lines).collect()
 }
 
 /// An age, rounded up, so that the text never promises a later moment than the true one.

@@ -87,7 +87,12 @@ fn write_descriptions(text: &mut Exposition, mirrors: &[MirrorDescription]) {
     let mut problems = text.gauge("odradek_mirror_problems", "Topics with each problem, plus 1 if the mirror has it");
     for mirror in existing() {
         for reason in REASONS {
-            let lists = mirror.topics.iter().map(|topic| &topic.problems).chain([&mirror.problems]);
+            // The remedy for missed deletions is a new copy, which would destroy the records of a topic that has become writable.
+            let topics = mirror
+                .topics
+                .iter()
+                .filter(|topic| topic.is_read_only() || reason != MirrorProblem::MAY_MISS_DELETIONS);
+            let lists = topics.map(|topic| &topic.problems).chain([&mirror.problems]);
             let count = lists.filter(|list| list.iter().any(|problem| *problem.reason == *reason)).count();
             if mirror.has_progress || count > 0 {
                 problems.series(&[("mirror", &mirror.name), ("reason", reason)], count);
