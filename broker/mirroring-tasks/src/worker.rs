@@ -73,6 +73,8 @@ struct Led {
     route: Option<Route>,
     /// The source's leader epoch in the last Metadata response that was believed, or -1.
     listed_epoch: i32,
+    /// When this broker has become the leader.
+    since: MonotonicTime,
     /// What its link asks for, and the number of the link's first request that does so.
     wanted: Option<(Wanted, u64)>,
     wake_up: Option<MonotonicTime>,
@@ -337,6 +339,7 @@ impl Worker {
                     counts_as_load: false,
                     route: None,
                     listed_epoch: -1,
+                    since: self.context.now(),
                     wanted: None,
                     wake_up: None,
                 })

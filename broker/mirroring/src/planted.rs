@@ -26,6 +26,8 @@ pub enum PlantedBug {
     LowHighWatermarkBelieved,
     /// A partition reaches the sync point with responses of a leader that no other broker of the source has confirmed since.
     CutOffLeaderBelieved,
+    /// A new leader takes the confirmation from a lookup that is older than the records that its predecessor has copied.
+    EarlierLookupBelieved,
     /// A leader follows the source's log start at once.
     DeletionNotDelayed,
     /// A partition reaches the sync point with its high watermark instead of its last stable offset.
@@ -42,6 +44,8 @@ pub enum PlantedBug {
     NewPartitionsIgnored,
     /// The planner copies a topic's settings only when it creates the topic.
     NewSettingsIgnored,
+    /// The planner copies the settings of whichever topic has the name at the source.
+    SettingsOfNamesakeCopied,
     /// A promotion ends without waiting for the source's newest records.
     PromotionWithoutWaiting,
     /// A promotion ends without a last copy of the groups.

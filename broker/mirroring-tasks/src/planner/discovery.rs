@@ -38,6 +38,8 @@ const READ_BIT: i32 = 1 << 3;
 
 /// What the source says about a topic's settings.
 struct Described {
+    /// The id that the name had after the settings were read. They belong to an earlier listing's topic only if that has this id.
+    topic_id: Option<TopicId>,
     settings: TopicOverrides,
     is_retention_hidden: bool,
     /// Whether the source itself mirrors the topic from this cluster.
@@ -136,7 +138,14 @@ impl Planner {
         let (mut problems, mut steps) = (BTreeMap::new(), Vec::new());
         for (name, action) in actions {
             let SourceTopic { id: source_topic_id, partitions } = listed[name];
-            let step = match (action, described.remove(name)) {
+            // The cleanup policy of a new topic with the same name could destroy the copy of the old one.
+            let of_listed = |described: Described| {
+                let message = "the source's topic may have been replaced while its settings were read; retrying";
+                let is_listed = described.topic_id == Some(source_topic_id)
+                    || self.context.planted.has(PlantedBug::SettingsOfNamesakeCopied);
+                if is_listed { Ok(described) } else { Err(Problem::new(Reason::SourceUnavailable, message)) }
+            };
+            let step = match (action, described.remove(name).map(|outcome| outcome.and_then(of_listed))) {
                 (TopicAction::Follow(topic), described) => {
                     let step = follow(memory, image, (topic, partitions), described, now, || random.number());
                     problems.extend(
@@ -356,14 +365,6 @@ async fn describe(
 ) -> Result<BTreeMap<String, Result<Described, Problem>>, Problem> {
     let mut all = BTreeMap::new();
     for names in names.chunks(MAX_DESCRIBED_TOPICS) {
-        let mut request = metadata_request(Some(names.iter().copied().map(Text::from).collect()));
-        request.include_topic_authorized_operations = true;
-        let permissions = client.call_any(&request).await?;
-        // The value is `i32::MIN` if the source does not say.
-        let denied = permissions.topics.iter().filter(|topic| {
-            topic.topic_authorized_operations >= 0 && topic.topic_authorized_operations & READ_BIT == 0
-        });
-        let denied: BTreeSet<&str> = denied.filter_map(|topic| topic.name.as_deref()).collect();
         let resources = names.iter().map(|name| DescribeConfigsResource {
             resource_type: ConfigResourceType::Topic.into(),
             resource_name: (*name).into(),
@@ -371,6 +372,18 @@ async fn describe(
         });
         let request = DescribeConfigsRequest { resources: resources.collect(), ..DescribeConfigsRequest::default() };
         let response = client.call_any(&request).await?;
+        // DescribeConfigs knows only names, so the same broker is asked for the ids afterwards.
+        let mut request = metadata_request(Some(names.iter().copied().map(Text::from).collect()));
+        request.include_topic_authorized_operations = true;
+        let metadata = client.call_any(&request).await?;
+        // The value is `i32::MIN` if the source does not say.
+        let denied = metadata.topics.iter().filter(|topic| {
+            topic.topic_authorized_operations >= 0 && topic.topic_authorized_operations & READ_BIT == 0
+        });
+        let denied: BTreeSet<&str> = denied.filter_map(|topic| topic.name.as_deref()).collect();
+        let ids: BTreeMap<&str, TopicId> = (metadata.topics.iter())
+            .filter_map(|topic| Some((topic.name.as_deref()?, TopicId(topic.topic_id))))
+            .collect();
         let results: BTreeMap<&str, _> =
             response.results.iter().map(|result| (&*result.resource_name, result)).collect();
         for name in names {
@@ -391,7 +404,7 @@ async fn describe(
                     let (settings, is_retention_hidden) = copied_settings(values());
                     let is_from_here =
                         values().any(|setting| setting == (MIRROR_SOURCE_SETTING, context.parts.cluster_id.as_str()));
-                    Ok(Described { settings, is_retention_hidden, is_from_here })
+                    Ok(Described { topic_id: ids.get(name).copied(), settings, is_retention_hidden, is_from_here })
                 }
             };
             all.insert((*name).to_owned(), outcome);

@@ -216,7 +216,9 @@ impl Worker {
                 let message = "the source lists no leader for the partition under the topic's id; retrying";
                 self.routes.problem = Some(Problem::new(Reason::SourceUnavailable, message));
             }
-            let is_confirmed = lookup.is_confirmed && is_known_to_all && route.is_some();
+            // During an earlier lookup, the previous leader here may have copied records from a later leader of the source.
+            let is_recent = asked >= led.since || self.context.planted.has(PlantedBug::EarlierLookupBelieved);
+            let is_confirmed = lookup.is_confirmed && is_known_to_all && is_recent && route.is_some();
             self.routes.is_outdated |= !is_confirmed;
             if route != led.route {
                 led.copier.on_leader_changed();
