@@ -320,6 +320,8 @@ pub enum ViolationKind {
     // === mirrors ===
     /// A mirrored partition contains a record that the source's partition never had at that offset.
     ForeignRecordCopied,
+    /// A mirrored topic is compacted, although its source never was.
+    ForeignSettingsCopied,
     /// A mirror has continued after its source had lost or replaced copied records.
     HistoriesMixed,
     /// A mirrored partition that is not compacted lacks records between those that it has.

@@ -9,9 +9,9 @@ use odradek_replication::PlantedBug as Replication;
 use odradek_sim::Happening;
 use odradek_sim::ViolationKind::{
     CommittedRecordLost, CopiedIntoWritableTopic, CopyDeletedEarly, CopyHasGap, FailureWithoutCause,
-    ForeignRecordCopied, HangingTransaction, HistoriesMixed, MirrorNotCharged, MirrorStuck, MirrorWritable,
-    ProducerIdReused, PromotionLostOffsets, PromotionLostRecords, RetentionDeletedTooMuch, SourceProducerKept,
-    SyncPointTooLate, WorkSkipped, WrongOutcomeCopied, WrongTopicReused,
+    ForeignRecordCopied, ForeignSettingsCopied, HangingTransaction, HistoriesMixed, MirrorNotCharged, MirrorStuck,
+    MirrorWritable, ProducerIdReused, PromotionLostOffsets, PromotionLostRecords, RetentionDeletedTooMuch,
+    SourceProducerKept, SyncPointTooLate, WorkSkipped, WrongOutcomeCopied, WrongTopicReused,
 };
 use odradek_sim::cluster::{Emphasis, MirrorEnding, MirrorProfile, Planted, Profile, ReusedTopic, run};
 
@@ -84,6 +84,11 @@ fn every_planted_bug_about_topics_and_settings_is_found() {
         (Planted::Controller(Controller::MirrorWithoutAccount), &[MirrorNotCharged]),
     ];
     find_planted_bugs(|mirror| MirrorProfile { has_short_retention: true, ends_after_ms: None, ..mirror }, bugs);
+    let bug = (Planted::Mirror(Mirror::SettingsOfNamesakeCopied), &[ForeignSettingsCopied] as Expected);
+    find_planted_bugs(
+        |mirror| MirrorProfile { recreations: 40, policy_changes: 200, slow_listings: 400, ..mirror },
+        &[bug],
+    );
 }
 
 #[test]
@@ -99,6 +104,25 @@ fn every_planted_bug_about_outdated_responses_of_the_source_is_found() {
         Mirror::CutOffLeaderBelieved,
     );
     find(|mirror| MirrorProfile { slow_listings: 400, ..mirror }, Mirror::SyncPointAheadOfListing);
+}
+
+#[test]
+#[ignore = "minutes: make sim-mistakes"]
+fn every_planted_bug_about_a_lookup_during_an_election_is_found() {
+    let profile_of = |seed, bug, is_planted: bool| {
+        let profile = Profile::with_mirror(seed, Emphasis::Elections);
+        let mirror = profile.mirror.map(|mirror| MirrorProfile {
+            brokers: 3,
+            cut_offs: 40,
+            slow_lookups: 200,
+            hides_leader_epochs: false,
+            ends_after_ms: None,
+            ..mirror.without_source_faults()
+        });
+        Profile { planted: is_planted.then_some(bug), mirror, ..profile }
+    };
+    let bug = (Planted::Mirror(Mirror::EarlierLookupBelieved), &[FailureWithoutCause] as Expected);
+    crate::histories::find_planted_bugs([bug], profile_of, run);
 }
 
 #[test]

@@ -33,6 +33,7 @@ pub(in crate::cluster) struct LocalLog {
     pub(in crate::cluster) visible: Vec<(Offset, u64)>,
     /// Whether faults beyond the budget may have cost this cluster records, or its log start.
     pub(in crate::cluster) may_have_lost: bool,
+    pub(in crate::cluster) is_tiered: bool,
 }
 
 /// A record or a transaction marker.
@@ -339,7 +340,17 @@ fn check_stable_offset(
     Ok(())
 }
 
-/// A transaction whose marker was not copied counts as aborted, since a failover aborts it.
+/// Whether the source has committed the transaction of this batch in any of its histories.
+fn was_ever_committed(id: BatchId, history: &History) -> bool {
+    let is_commit = |marker: &BatchId| {
+        history[*marker].key == history[id].key && history[*marker].content == Content::Marker { is_commit: true }
+    };
+    let commits = |marker| history.outcomes(&history.path_to(Some(marker))).get(&id) == Some(&(marker, true));
+    (id..history.batches().len()).filter(is_commit).any(commits)
+}
+
+/// A transaction whose marker was not copied counts as aborted, since a failover aborts it. If this cluster has lost a copied marker
+/// and the bucket has kept its outcome, the transaction may be committed once more.
 fn check_read_committed(
     log: &LocalLog,
     items: &[Item],
@@ -355,7 +366,10 @@ fn check_read_committed(
             continue;
         }
         let is_committed = transaction.is_none_or(|id| outcomes.get(&id).is_some_and(|(_, is_commit)| *is_commit));
-        if visible.contains(&(item.offset, number)) != is_committed {
+        let is_visible = visible.contains(&(item.offset, number));
+        let is_committed_again =
+            |id| log.is_tiered && log.may_have_lost && !outcomes.contains_key(&id) && was_ever_committed(id, history);
+        if is_visible != is_committed && !(is_visible && transaction.is_some_and(is_committed_again)) {
             let (what, marker) =
                 (if is_committed { "hides" } else { "shows" }, transaction.and_then(|id| outcomes.get(&id)));
             let marker = marker.map(|(id, _)| &history[*id]);

@@ -29,6 +29,12 @@ impl World {
                 self.check_side_effects(topic, earlier, before);
             }
             let Some(mirrored) = &topic.mirror else { continue };
+            let original = TopicIdPartition { topic: mirrored.source_topic_id, partition: 0 };
+            if mirrored.settings.get("cleanup.policy").is_some_and(|policy| policy == "compact")
+                && !self.mirror.source().lock().is_compacted(original)
+            {
+                self.sim.violate(ViolationKind::ForeignSettingsCopied, format!("{} has become compacted", topic.name));
+            }
             for (index, partition) in (0..).zip(&topic.partitions) {
                 let source_key = TopicIdPartition { topic: mirrored.source_topic_id, partition: index };
                 // The administrator may have added partitions after the end.
@@ -133,6 +139,7 @@ impl World {
             batches: self.read_whole_log(id, key)?,
             visible: self.read_committed(id, key)?,
             may_have_lost: self.may_lack_records(key),
+            is_tiered: self.tiered_end(key) > 0,
         })
     }
 
