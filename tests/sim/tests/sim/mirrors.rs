@@ -110,16 +110,16 @@ fn every_planted_bug_about_outdated_responses_of_the_source_is_found() {
 #[ignore = "minutes: make sim-mistakes"]
 fn every_planted_bug_about_a_lookup_during_an_election_is_found() {
     let profile_of = |seed, bug, is_planted: bool| {
-        let profile = Profile::with_mirror(seed, Emphasis::Elections);
+        let profile = Profile::with_mirror(seed, Emphasis::Faultless);
         let mirror = profile.mirror.map(|mirror| MirrorProfile {
             brokers: 3,
-            cut_offs: 40,
-            slow_lookups: 200,
+            cut_offs: 15,
+            slow_lookups: 150,
             hides_leader_epochs: false,
             ends_after_ms: None,
             ..mirror.without_source_faults()
         });
-        Profile { planted: is_planted.then_some(bug), mirror, ..profile }
+        Profile { planted: is_planted.then_some(bug), mirror, admin_ms: (50, 200), ..profile }
     };
     let bug = (Planted::Mirror(Mirror::EarlierLookupBelieved), &[FailureWithoutCause] as Expected);
     crate::histories::find_planted_bugs([bug], profile_of, run);
