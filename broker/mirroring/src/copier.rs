@@ -563,8 +563,9 @@ impl PartitionCopier {
         // An election may have lost records since the sync point was stored. The last batch then shows an earlier time.
         let stored = self.rules.synced_ms.zip(self.first_timestamp).map(|(synced, last)| synced.min(last));
         let complete_at = stored.map_or(self.rules.started_ms, |stored| stored.max(self.rules.started_ms));
-        let age_ms =
-            self.high_watermarks.reached().map_or(now_ms.saturating_sub(complete_at), |at| now.millis_since(at));
+        // If that time lies far in the future, one of the clocks is wrong, and the age is unknown.
+        let stored_age_ms = now_ms.saturating_sub(complete_at).saturating_abs();
+        let age_ms = self.high_watermarks.reached().map_or(stored_age_ms, |at| now.millis_since(at));
         age_ms > self.rules.tombstone_retention_ms
     }
 

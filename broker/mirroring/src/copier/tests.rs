@@ -317,6 +317,15 @@ fn a_late_gap_is_reported_and_stops_an_open_transaction() {
 }
 
 #[test]
+fn a_clock_that_is_far_behind_hides_no_late_gap() {
+    let mut leader = Leader::verified();
+    leader.log.open_transactions = 1;
+    leader.copier.set_rules(CopyRules { started_ms: TOMBSTONE_RETENTION_MS + 1, ..leader.copier.rules.clone() });
+    leader.respond(&batch(6, "b"), 8);
+    assert_eq!(leader.reasons(), [Reason::MissingMarker]);
+}
+
+#[test]
 fn nothing_is_appended_until_a_warning_is_stored() {
     let mut leader = Leader::verified();
     leader.now.0 = TOMBSTONE_RETENTION_MS + 1;
