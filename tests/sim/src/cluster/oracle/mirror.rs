@@ -78,6 +78,7 @@ impl LocalLog {
 
 /// The checker of one partition of this cluster.
 #[derive(Debug)]
+#[expect(clippy::struct_excessive_bools, reason = "independent facts")]
 pub(in crate::cluster) struct CopyChecker {
     /// The partition that the metadata names as its origin.
     pub(in crate::cluster) source_key: TopicIdPartition,
@@ -87,6 +88,8 @@ pub(in crate::cluster) struct CopyChecker {
     pub(in crate::cluster) was_promoting: bool,
     /// Whether the metadata has said that the partition may keep keys that the source no longer has.
     pub(in crate::cluster) was_warned: bool,
+    /// Whether the log has had a record of a local producer that the source lacks.
+    pub(in crate::cluster) has_local_record: bool,
     /// The offsets of the copied records in the last check, from the highest log start so far on.
     copied: Vec<Offset>,
     highest_start: Offset,
@@ -109,6 +112,7 @@ impl CopyChecker {
             writable_epochs: BTreeSet::new(),
             was_promoting: false,
             was_warned: false,
+            has_local_record: false,
             copied: Vec::new(),
             highest_start: 0,
             acknowledged: BTreeMap::new(),
@@ -136,6 +140,7 @@ impl CopyChecker {
     pub(in crate::cluster) fn check(&mut self, log: &LocalLog, source: &Source, now: u64) -> Result<(), Violation> {
         let items = log.items(&source.history);
         self.check_origins(&items, &source.history)?;
+        self.has_local_record |= items.iter().any(|item| item.number.is_some() && item.origin.is_none());
         let copied: Vec<_> = items.iter().filter_map(|item| Some((item.offset, item.origin?))).collect();
         let path = source.history.path_to(copied.last().map(|(_, id)| *id));
         let outcomes = self.check_histories(&items, &path, source)?;

@@ -166,7 +166,14 @@ impl World {
         for line in source.lines.as_mut().map_or_default(std::mem::take) {
             self.sim.trace(|| line);
         }
-        // The checkers of backups and of tiered storage have to know which records may be deleted.
+        drop(source);
+        self.allow_copied_deletions();
+    }
+
+    /// Tells the checkers of backups and of tiered storage which records may be deleted.
+    fn allow_copied_deletions(&mut self) {
+        let source = self.mirror.source();
+        let source = source.lock();
         for (key, source_key) in
             self.mirror.checkers.iter().map(|(key, one)| (*key, one.source_key)).collect::<Vec<_>>()
         {

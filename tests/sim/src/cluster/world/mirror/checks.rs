@@ -19,7 +19,7 @@ use crate::{Happening, Violation, ViolationKind};
 impl World {
     /// Checks the states in a new image, and tells the checkers which leader epochs are read-only.
     pub(in crate::cluster::world) fn check_mirror_changes(&mut self, before: &Image) {
-        let image = Arc::clone(&self.newest_image);
+        let (image, known) = (Arc::clone(&self.newest_image), self.mirror.checkers.len());
         for topic in image.topics() {
             let earlier = before.topic_by_id(topic.id).and_then(|earlier| Some(earlier.mirror.as_ref()?.state));
             let state = topic.mirror.as_ref().map(|mirrored| mirrored.state);
@@ -46,6 +46,10 @@ impl World {
                     checker.was_warned |= mirrored.may_miss_deletions.contains(&index);
                 }
             }
+        }
+        // A new partition may follow the source's log start before the source's next step.
+        if self.mirror.checkers.len() > known {
+            self.allow_copied_deletions();
         }
         if !self.is_output_covered(&image) {
             self.mirror.output_covered_since = None;
@@ -208,7 +212,15 @@ impl World {
 
     fn has_cause(&self, topic: &str, problem: &MirrorProblem, source: &Source) -> bool {
         let mut disturbances = source.disturbances.iter().filter(|(key, _)| source.logs[key].topic == topic);
+        let key = self
+            .newest_image
+            .topic(topic)
+            .map(|topic| TopicIdPartition { topic: topic.id, partition: problem.partition });
+        let has_local_record =
+            key.and_then(|key| self.mirror.checkers.get(&key)).is_some_and(|checker| checker.has_local_record);
         match &*problem.reason {
+            // A leader from before the check has appended it, and was elected again.
+            MirrorProblem::DIVERGED if has_local_record => true,
             MirrorProblem::INVALID_RECORDS => disturbances.any(|(_, disturbances)| disturbances.was_invalid),
             MirrorProblem::MISSING_MARKER => disturbances.any(|(_, was)| was.cleaned_end > 0),
             // The check after a restore also fails if the source has deleted the last batch, or has compacted it away.
