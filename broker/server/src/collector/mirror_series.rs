@@ -126,7 +126,7 @@ mod tests {
             topics: vec![
                 topic(MirroredTopicDescription::MIRRORING, 7, Vec::new()),
                 topic(MirroredTopicDescription::MIRRORING, -1, vec![problem(MirrorProblem::DIVERGED); 2]),
-                topic(MirroredTopicDescription::PROMOTED, 100, Vec::new()),
+                topic(MirroredTopicDescription::PROMOTED, 100, vec![problem(MirrorProblem::MAY_MISS_DELETIONS)]),
             ],
             ..MirrorDescription::default()
         }
