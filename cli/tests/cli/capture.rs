@@ -7,6 +7,8 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::io::Read as _;
 use std::path::{Path, PathBuf};
+use std::thread::sleep;
+use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use odradek_client_tests::transactional::TransactionalProducer;
@@ -124,10 +126,15 @@ fn gaps_and_replaced_topics_are_reported_and_stop_no_other_table() -> Result<()>
     };
     dev.ok_with(&["produce", "logs", "--create"], b"1\nnot JSON\n");
     dev.ok_with(&["produce", "users", "--create"], b"ada\n");
-    // SIGTERM commits what has been read.
-    let mut capture = start(&["--interval=12h"])?;
-    wait_for(&mut capture, |tables| tables[0]["state"] == "Running" && tables[1]["state"] == "Running")?;
-    assert_eq!(capture.process.terminate(TIMEOUT)?.0.code(), Some(0));
+    // SIGTERM commits what has been read. A table runs a moment before it has its first records, so one start may not be enough.
+    eventually(TIMEOUT, || {
+        let mut capture = start(&["--interval=12h"])?;
+        wait_for(&mut capture, |tables| tables[0]["state"] == "Running" && tables[1]["state"] == "Running")?;
+        sleep(Duration::from_millis(200));
+        assert_eq!(capture.process.terminate(TIMEOUT)?.0.code(), Some(0));
+        ensure!(values("logs")?.len() == 2 && values("users")?.len() == 1, "not all records are committed");
+        Ok(())
+    })?;
     assert_eq!((values("logs")?, values("users")?.len()), (vec![json!("1"), Value::Null], 1));
 
     dev.ok_with(&["produce", "logs"], b"2\n3\n4\n");
