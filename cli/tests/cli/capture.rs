@@ -7,8 +7,6 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::io::Read as _;
 use std::path::{Path, PathBuf};
-use std::thread::sleep;
-use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use odradek_client_tests::transactional::TransactionalProducer;
@@ -130,7 +128,6 @@ fn gaps_and_replaced_topics_are_reported_and_stop_no_other_table() -> Result<()>
     eventually(TIMEOUT, || {
         let mut capture = start(&["--interval=12h"])?;
         wait_for(&mut capture, |tables| tables[0]["state"] == "Running" && tables[1]["state"] == "Running")?;
-        sleep(Duration::from_millis(200));
         assert_eq!(capture.process.terminate(TIMEOUT)?.0.code(), Some(0));
         ensure!(values("logs")?.len() == 2 && values("users")?.len() == 1, "not all records are committed");
         Ok(())
